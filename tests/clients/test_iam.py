@@ -98,7 +98,10 @@ def test_what_is_refused(endpoint):
 def test_groups_and_managed_policies(endpoint, s3, bucket):
     """In the order in which Terraform makes, changes and removes them."""
     iam = endpoint.boto3("iam")
-    allow = lambda *actions: json.dumps({"Statement": {"Effect": "Allow", "Action": actions, "Resource": f"arn:aws:s3:::{bucket}*"}})  # noqa: E731
+
+    def allow(*actions):
+        return json.dumps({"Statement": {"Effect": "Allow", "Action": actions, "Resource": f"arn:aws:s3:::{bucket}*"}})
+
     policy = iam.create_policy(PolicyName="write", Path="/ci/", PolicyDocument=allow("s3:PutObject"), Description="in")["Policy"]
     arn = policy["Arn"]
     assert (arn, policy["DefaultVersionId"]) == ("arn:aws:iam::000000000001:policy/ci/write", "v1")
