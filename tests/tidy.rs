@@ -25,11 +25,9 @@ const LAYERS: [(&str, &[&str]); 8] = [
 ];
 
 /// The layers of the cluster crate, from the lowest to the highest. Each may name those before it only.
-const CLUSTER_LAYERS: [&str; 15] = [
-    "id",
-    "error",
+const CLUSTER_LAYERS: [&str; 13] = [
     "blocking",
-    "metadata",
+    "store_view",
     "format_level",
     "peer",
     "data",
@@ -136,6 +134,14 @@ fn layers(source: &Source) -> Vec<String> {
                 found.map(|(at, _)| format!("{}:{at}: {layer} is below {upper} and must not name it", source.path)),
             );
         }
+    }
+    if source.path.starts_with("cluster/metadata/src/") {
+        // Its manifest keeps tokio and openraft out, but they could be reached through the storage engine.
+        let pure =
+            ["format", "id", "error", "disk::{ClusterId, DiskId}"].map(|part| format!("onggi_storage_engine::{part}"));
+        let is_pure = |line: &str| pure.iter().any(|part| names(line, part));
+        let found = code_lines(source).filter(|(_, line)| line.contains("onggi_storage_engine") && !is_pure(line));
+        problems.extend(found.map(|(at, _)| format!("{}:{at}: metadata uses no disk, only its formats", source.path)));
     }
     let below = [("storage-engine/", "onggi_cluster"), ("storage-engine/src/", "hyper"), ("cluster/src/", "onggi::")];
     for (place, word) in below {
@@ -306,9 +312,10 @@ fn every_rule_finds_what_it_is_for() {
         ("src/gateway/a.rs", "fn no_header() {}", "header"),
         ("src/services/a.rs", "//! A.\nuse crate::s3::xml;", "services is below s3"),
         ("src/s3/a.rs", "//! A.\nuse crate::gateway::front;", "s3 is below gateway"),
-        ("cluster/src/metadata/a.rs", "//! A.\nuse crate::raft::Group;", "metadata is below raft"),
+        ("cluster/src/data/a.rs", "//! A.\nuse crate::raft::Group;", "data is below raft"),
+        ("cluster/metadata/src/a.rs", "//! A.\nuse onggi_storage_engine::rocks::Rocks;", "uses no disk"),
         ("src/config.rs", "//! A.\nlet x = crate::node::Node;", "config is below node"),
-        ("cluster/src/metadata/a.rs", "//! A.\nuse openraft::Vote;", "belongs to cluster/src/raft"),
+        ("cluster/metadata/src/a.rs", "//! A.\nuse openraft::Vote;", "belongs to cluster/src/raft"),
         ("cluster/src/data/a.rs", "//! A.\ntokio::task::spawn_blocking(work);", "env::spawn_blocking"),
         ("cluster/src/data/a.rs", "//! A.\ntokio::select! {\n    () = done => {}\n}", "not `biased`"),
         ("src/node.rs", "//! A.\nuse rocksdb::DB;", "belongs to storage-engine/src/rocks"),

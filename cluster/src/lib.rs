@@ -1,15 +1,12 @@
-//! Onggi's cluster: replicated metadata, which a pure `apply` function decides, and the replicated bytes of objects.
+//! Onggi's cluster: replicated metadata, which the pure crate `onggi-metadata` decides, and the replicated bytes of objects.
 
 mod blocking;
 pub mod client;
 mod cluster;
 pub mod data;
-mod error;
 mod format_level;
-pub mod id;
 pub mod keepers;
 pub mod membership;
-pub mod metadata;
 pub mod notification;
 pub mod peer;
 pub mod placement;
@@ -18,8 +15,12 @@ pub mod recovery;
 pub mod regions;
 #[cfg(test)]
 mod simulation;
+pub mod store_view;
 #[cfg(test)]
 mod testing;
+
+use onggi_metadata::error;
+pub use onggi_metadata::{self as metadata, id};
 
 pub use client::{HeldView, MetadataClient, Route};
 pub use cluster::{

@@ -10,7 +10,6 @@ mod message;
 mod mirror;
 mod receiver;
 mod sender;
-mod source;
 mod tls;
 
 pub use comparison::{Compared, ComparisonPage, NamedVersion, RegionComparison};
@@ -23,8 +22,6 @@ pub use link::{RegionAnswers, RegionBody, RegionCall, RegionLink};
 pub use mirror::{MirrorSender, SentPolicy, TranslatePolicy};
 pub use receiver::RegionReceiver;
 pub use sender::{Lag, RegionSender};
-#[cfg(test)]
-pub(crate) use source::{Source, SourceVersion};
 pub use tls::{RegionCaller, RegionTls};
 
 #[cfg(test)]

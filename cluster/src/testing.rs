@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bytes::Bytes;
 use onggi_storage_engine::env::{Environment, simulation};
 use onggi_storage_engine::{EngineOptions, StorageEngine};
 use tempfile::TempDir;
@@ -12,15 +11,12 @@ use tokio::time::Instant;
 use crate::client::Route;
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::error::Result;
-use crate::id::{BucketId, NodeId, UserId};
-use crate::metadata::account::{self, AccessKeyRecord};
+use crate::id::UserId;
+use crate::metadata::account;
 use crate::metadata::command::Change;
-use crate::metadata::membership::{NewNode, NodeAddresses};
-use crate::metadata::object::command::{NewContent, PutObject, WriteCondition};
-use crate::metadata::object::lock::ObjectLock;
-use crate::metadata::object::{ETag, ObjectHeaders};
 use crate::metadata::outcome::Outcome;
 use crate::metadata::system_change::SystemChange;
+pub use crate::metadata::testing::{initialization, new_node, put_object};
 use crate::metadata::tree::EntryName;
 use crate::metadata::tree::command::AutoRename;
 use crate::regions::{NameRules, SentPolicy};
@@ -89,50 +85,6 @@ impl TestEngine {
 
 pub async fn start(engine: &TestEngine) -> Cluster {
     Cluster::start(ClusterOptions::default(), engine.open().await).await.expect("the cluster starts")
-}
-
-pub fn access_key(access_key: &str, user: UserId) -> AccessKeyRecord {
-    AccessKeyRecord {
-        access_key: access_key.to_owned(),
-        user,
-        created_ms: 1,
-        enabled: true,
-        description: String::new(),
-        sealed_secret: Bytes::from_static(b"sealed"),
-    }
-}
-
-pub fn initialization() -> SystemChange {
-    let root_key = access_key("ROOT", UserId::ROOT);
-    SystemChange::InitializeCluster { cluster_name: "test".to_owned(), root_key }
-}
-
-pub fn new_node(node: NodeId) -> NewNode {
-    let address = |port: u16| format!("node{}.example:{port}", node.0);
-    NewNode {
-        disk: [node.0 as u8; 16],
-        addresses: NodeAddresses { peer: address(9002), web: address(9001), s3: address(9000) },
-        zone: String::new(),
-        weight: 100,
-        release: "0.1.0".to_owned(),
-    }
-}
-
-/// Creates an empty object.
-pub fn put_object(bucket: BucketId, key: &str) -> PutObject {
-    PutObject {
-        bucket,
-        key: key.to_owned(),
-        condition: WriteCondition::None,
-        content: NewContent::empty(),
-        etag: ETag { md5: [0; 16], parts: None },
-        checksum: None,
-        headers: ObjectHeaders::default(),
-        tags: Vec::new(),
-        lock: ObjectLock::NONE,
-        random: 1,
-        quota_bytes: None,
-    }
 }
 
 pub async fn initialize(cluster: &Cluster) {

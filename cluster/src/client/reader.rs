@@ -13,9 +13,10 @@ use crate::client::routing::Routing;
 use crate::client::wire::{ReadIndexAnswer, ReadIndexRequest};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, OwnerKey};
-use crate::metadata::view::{InMemoryView, MetadataView, StoreView};
+use crate::metadata::view::MetadataView;
 use crate::peer::Method;
 use crate::raft::Group;
+use crate::store_view::{InMemoryView, StoreView};
 
 /// A leader that has lost its majority does not answer.
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(1);

@@ -24,9 +24,10 @@ use crate::client::wire::{
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::GroupId;
 use crate::metadata::command::Command;
-use crate::metadata::view::{MetadataView, StoreView};
+use crate::metadata::view::MetadataView;
 use crate::peer::{Caller, Handlers, Method, Payload};
 use crate::raft::Group;
+use crate::store_view::StoreView;
 
 /// A page ends after this many bytes of records.
 const PAGE_BYTES: usize = 1024 * 1024;

@@ -1,61 +1,72 @@
 //! Wire: messages between nodes about metadata. Each is a versioned record (docs/internals/data-layout.md).
 
 use crate::id::{GroupId, NodeId, OwnerKey};
-use crate::metadata::field::{enum_fields, record, struct_fields};
+use crate::metadata::field::{Field, Record};
 use crate::metadata::outcome::Outcome;
 
 /// PROPOSE; the command's bytes follow.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("propose request")]
 pub struct ProposeRequest {
     pub group: GroupId,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
 #[expect(clippy::large_enum_variant, reason = "it lives for one answer")]
+#[record("propose answer")]
 pub enum ProposeAnswer {
+    #[tag(0)]
     Decided { outcome: Outcome },
+    #[tag(1)]
     NotLeader { leader: Option<NodeId> },
 }
 
 /// READ_INDEX.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("read index request")]
 pub struct ReadIndexRequest {
     pub group: GroupId,
 }
 
 /// A state that includes this entry contains everything acknowledged before the request.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("read index answer")]
 pub struct ReadIndexAnswer {
     pub index: u64,
 }
 
 /// VIEW_OPEN.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("open view request", version = 2)]
 pub struct OpenViewRequest {
     pub group: GroupId,
     /// The owner that the view is about; refused if the group does not decide for that owner.
     pub owner: Option<OwnerKey>,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("open view answer")]
 pub struct OpenViewAnswer {
     pub view: u64,
 }
 
 /// VIEW_GET.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("get request")]
 pub struct GetRequest {
     pub view: u64,
     pub key: Vec<u8>,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("get answer")]
 pub struct GetAnswer {
     pub value: Option<Vec<u8>>,
 }
 
 /// VIEW_SCAN: `from ≤ key < to`, backwards if `reverse`.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("scan request")]
 pub struct ScanRequest {
     pub view: u64,
     pub from: Vec<u8>,
@@ -64,61 +75,26 @@ pub struct ScanRequest {
     pub pairs_max: u64,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("scan answer")]
 pub struct ScanAnswer {
     pub pairs: Vec<Pair>,
     /// There are more pairs after the last one.
     pub more: bool,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field)]
 pub struct Pair {
     pub key: Vec<u8>,
     pub value: Vec<u8>,
 }
 
 /// VIEW_CLOSE; the answer is empty.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("close view request")]
 pub struct CloseViewRequest {
     pub view: u64,
 }
-
-struct_fields!(ProposeRequest { group });
-record!(ProposeRequest, "propose request");
-
-enum_fields!(ProposeAnswer {
-    0 => Decided { outcome },
-    1 => NotLeader { leader },
-});
-record!(ProposeAnswer, "propose answer");
-
-struct_fields!(ReadIndexRequest { group });
-record!(ReadIndexRequest, "read index request");
-
-struct_fields!(ReadIndexAnswer { index });
-record!(ReadIndexAnswer, "read index answer");
-
-struct_fields!(OpenViewRequest { group, owner });
-record!(OpenViewRequest, "open view request", version 2);
-
-struct_fields!(OpenViewAnswer { view });
-record!(OpenViewAnswer, "open view answer");
-
-struct_fields!(GetRequest { view, key });
-record!(GetRequest, "get request");
-
-struct_fields!(GetAnswer { value });
-record!(GetAnswer, "get answer");
-
-struct_fields!(ScanRequest { view, from, to, reverse, pairs_max });
-record!(ScanRequest, "scan request");
-
-struct_fields!(Pair { key, value });
-struct_fields!(ScanAnswer { pairs, more });
-record!(ScanAnswer, "scan answer");
-
-struct_fields!(CloseViewRequest { view });
-record!(CloseViewRequest, "close view request");
 
 #[cfg(test)]
 mod tests {

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use onggi_storage_engine::format::Record;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -18,7 +17,7 @@ use crate::data::group_state::GroupStates;
 use crate::data::passes::{BackfillProgress, Passes};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, NodeId};
-use crate::metadata::field::{record, struct_fields};
+use crate::metadata::field::{Field, Record};
 use crate::peer::{Caller, Handler, Method, Payload, Peers};
 
 // Reports how much a node has, and lacks, of each of its groups, so that operators can follow a move.
@@ -44,16 +43,13 @@ struct Question {
     asked: Instant,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
+#[record("question for missing blobs")]
 struct Request {
     group: GroupId,
     /// The log entry up to which all bytes must be there.
     wanted: u64,
 }
-
-struct_fields!(Request { group, wanted });
-
-record!(Request, "question for missing blobs");
 
 impl Backfills {
     pub(super) fn new(peers: Peers) -> Self {
@@ -102,25 +98,18 @@ pub(super) fn handler(passes: Passes, states: Arc<dyn GroupStates>) -> impl Hand
     }
 }
 
-struct_fields!(BackfillProgress { complete, blobs_left, bytes_left });
-
-record!(BackfillProgress, "back-fill progress");
-
 const FILL_REPORT_CALL_LIMIT: Duration = Duration::from_secs(2);
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Field, Record)]
+#[record("fill report")]
 pub struct FillReport {
     /// Data that was fetched from other nodes, averaged over the last seconds.
     pub bytes_per_second: u64,
     pub groups: Vec<GroupFill>,
 }
 
-struct_fields!(FillReport { bytes_per_second, groups });
-
-record!(FillReport, "fill report");
-
 /// Result of the last walk over the group's records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub struct GroupFill {
     pub group: GroupId,
     /// Size of all blobs that the records name.
@@ -128,8 +117,6 @@ pub struct GroupFill {
     /// Size of those that are not here yet.
     pub missing_bytes: u64,
 }
-
-struct_fields!(GroupFill { group, named_bytes, missing_bytes });
 
 impl FillReport {
     pub(crate) fn of(passes: &Passes, counters: &Counters) -> Self {

@@ -11,8 +11,9 @@ use parking_lot::Mutex;
 
 use crate::error::Result;
 use crate::id::{GroupId, VolumeId};
-use crate::metadata::view::{MetadataView, StoreView};
+use crate::metadata::view::MetadataView;
 use crate::metadata::volume::VolumeRecord;
+use crate::store_view::StoreView;
 
 pub enum GroupState {
     /// Includes every change that any node had acknowledged before the request.

@@ -9,14 +9,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use onggi_storage_engine::format::Record;
 
 use crate::blocking;
 use crate::data::group_state::{GroupState, GroupStates};
 use crate::data::replica_map::{Holder, ReplicaMapWatch};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, GroupId, NodeId};
-use crate::metadata::field::{record, struct_fields};
+use crate::metadata::field::{Field, Record};
 use crate::metadata::key::GroupSpace;
 use crate::metadata::membership::RangeRecord;
 use crate::metadata::upload;
@@ -34,24 +33,18 @@ pub struct BlobNames {
     states: Arc<dyn GroupStates>,
 }
 
-#[derive(Debug, PartialEq)]
+#[derive(Debug, PartialEq, Field, Record)]
+#[record("question for names of blobs")]
 struct Question {
     group: GroupId,
     blobs: Vec<BlobId>,
 }
 
-struct_fields!(Question { group, blobs });
-
-record!(Question, "question for names of blobs");
-
-#[derive(Debug, PartialEq)]
+#[derive(Debug, PartialEq, Field, Record)]
+#[record("unnamed blobs")]
 struct Answer {
     unnamed: Vec<BlobId>,
 }
-
-struct_fields!(Answer { unnamed });
-
-record!(Answer, "unnamed blobs");
 
 impl BlobNames {
     pub fn new(node: NodeId, peers: Peers, replicas: ReplicaMapWatch, states: Arc<dyn GroupStates>) -> Self {

@@ -30,7 +30,7 @@ use crate::data::shards;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, ChunkId, NodeId};
 use crate::metadata::upload;
-use crate::metadata::view::StoreView;
+use crate::store_view::StoreView;
 
 pub use queue::{Job, Repair, RepairQueue};
 

@@ -11,21 +11,21 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, join_all, ready};
 use onggi_storage_engine::chunk_store::ChunkStore;
 use onggi_storage_engine::disk::Health;
-use onggi_storage_engine::format::Record;
 use parking_lot::RwLock;
 use tokio_util::sync::CancellationToken;
 
 use crate::data::replica_map::ReplicaMapWatch;
 use crate::error::Result;
 use crate::id::NodeId;
-use crate::metadata::field::{record, struct_fields};
+use crate::metadata::field::{Field, Record};
 use crate::peer::{Caller, Handler, Method, Payload, Peers};
 
 /// Interval for asking. A disk that fills up is avoided after this time.
 const INTERVAL: Duration = Duration::from_secs(1);
 const CALL_LIMIT: Duration = Duration::from_secs(2);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
+#[record("room of a disk")]
 pub struct Room {
     /// What objects can use of the free space.
     pub free_bytes: u64,
@@ -36,10 +36,6 @@ pub struct Room {
     /// Whether the disk works and has room for objects.
     pub takes_objects: bool,
 }
-
-struct_fields!(Room { free_bytes, used_bytes, total_bytes, takes_objects });
-
-record!(Room, "room of a disk");
 
 /// Cheap to clone; all clones share their state.
 #[derive(Clone)]

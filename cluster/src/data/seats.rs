@@ -13,7 +13,6 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
 use onggi_storage_engine::chunk_store::ChunkStore;
-use onggi_storage_engine::format::Record;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -24,7 +23,7 @@ use crate::data::repair::{FETCHES_MAX, Repairer};
 use crate::data::replica_map::{ReplicaMap, ReplicaMapWatch, ReplicaSet};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, NodeId, VolumeId};
-use crate::metadata::field::{record, struct_fields};
+use crate::metadata::field::{Field, Record};
 use crate::peer::{Caller, Handler, Method, Payload, Peers};
 
 /// Interval for checking whether this node is getting a seat.
@@ -59,28 +58,22 @@ pub struct SeatsParts {
 /// Puts on record that this node has everything in a volume, unless its nodes have changed since.
 pub type TakeSeat = Arc<dyn Fn(VolumeId, Arc<ReplicaSet>) -> BoxFuture<'static, Result<()>> + Send + Sync>;
 
-#[derive(Debug, PartialEq)]
+#[derive(Debug, PartialEq, Field, Record)]
+#[record("request for a list of blobs")]
 struct ListRequest {
     volumes: Vec<VolumeId>,
     after: Option<BlobId>,
 }
 
-struct_fields!(ListRequest { volumes, after });
-
-record!(ListRequest, "request for a list of blobs");
-
-#[derive(Debug, PartialEq)]
+#[derive(Debug, PartialEq, Field, Record)]
+#[record("list of blobs")]
 struct List {
     blobs: Vec<ListedBlob>,
     /// Where the next page begins. `None`: this was the last one.
     next: Option<BlobId>,
 }
 
-struct_fields!(List { blobs, next });
-
-record!(List, "list of blobs");
-
-#[derive(Debug, PartialEq)]
+#[derive(Debug, PartialEq, Field)]
 struct ListedBlob {
     blob: BlobId,
     /// Numbers and sizes of the chunks that are durable.
@@ -88,8 +81,6 @@ struct ListedBlob {
     /// The blob may get a name, because its writer is or was at work a short time ago.
     is_open: bool,
 }
-
-struct_fields!(ListedBlob { blob, chunks, is_open });
 
 impl Seats {
     pub fn new(parts: SeatsParts) -> Self {

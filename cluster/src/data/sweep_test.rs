@@ -26,9 +26,9 @@ use crate::id::{BlobId, GroupId, NodeId, OwnerKey, VolumeId};
 use crate::metadata::key::{OwnerSpace, Referent};
 use crate::metadata::membership::partition_map::PartitionMap;
 use crate::metadata::object::ReferenceRecord;
-use crate::metadata::view::StoreView;
 use crate::metadata::volume::VolumeRecord;
 use crate::peer::{Alone, Peers};
+use crate::store_view::StoreView;
 use crate::testing::TestEngine;
 
 const GRACE: Duration = Duration::from_secs(100);

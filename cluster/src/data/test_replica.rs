@@ -17,8 +17,9 @@ use crate::metadata::apply::{Applier, Write};
 use crate::metadata::command::Command;
 use crate::metadata::key::GroupSpace;
 use crate::metadata::membership::groups::VoterSets;
-use crate::metadata::view::{MetadataView, Overlay, StoreView};
+use crate::metadata::view::{MetadataView, Overlay};
 use crate::metadata::volume::VolumeRecord;
+use crate::store_view::StoreView;
 
 /// The entries on which a majority has agreed.
 #[derive(Clone, Default)]

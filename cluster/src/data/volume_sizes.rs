@@ -9,14 +9,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all, ready};
 use onggi_storage_engine::chunk_store::ChunkStore;
-use onggi_storage_engine::format::Record;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::data::replica_map::ReplicaMapWatch;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{NodeId, VolumeId};
-use crate::metadata::field::{record, struct_fields};
+use crate::metadata::field::{Field, Record};
 use crate::metadata::volume::VolumeRecord;
 use crate::peer::{Caller, Handler, Method, Payload, Peers};
 
@@ -40,14 +39,11 @@ pub struct VolumeSizes {
     counted: Arc<Mutex<Option<Sizes>>>,
 }
 
-#[derive(Debug, PartialEq)]
+#[derive(Debug, PartialEq, Field, Record)]
+#[record("sizes of volumes")]
 struct SizesAnswer {
     bytes: Vec<(VolumeId, u64)>,
 }
-
-struct_fields!(SizesAnswer { bytes });
-
-record!(SizesAnswer, "sizes of volumes");
 
 impl VolumeSizes {
     pub fn new(node: NodeId, peers: Peers, chunks: ChunkStore, replicas: ReplicaMapWatch, interval: Duration) -> Self {

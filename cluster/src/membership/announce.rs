@@ -9,13 +9,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all, pending};
-use onggi_storage_engine::format::Record;
 
 use crate::client::Route;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{DiskId, NodeId};
 use crate::membership::Membership;
-use crate::metadata::field::{record, struct_fields};
+use crate::metadata::field::{Field, Record};
 use crate::metadata::membership::text::{check_addresses, check_release};
 use crate::metadata::membership::{self, NodeAddresses, NodeState, NodeUpdate};
 use crate::metadata::system_change::SystemChange;
@@ -87,16 +86,13 @@ impl Handler for AnnouncementService {
 // The announcement of a starting member.
 // Owns: the encoding of `Method::ANNOUNCE`.
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("announcement")]
 pub struct Announcement {
     pub disk: DiskId,
     pub addresses: NodeAddresses,
     pub release: String,
 }
-
-struct_fields!(Announcement { disk, addresses, release });
-
-record!(Announcement, "announcement");
 
 // At each start, a member records its addresses and its release, and renews its certificate in time.
 

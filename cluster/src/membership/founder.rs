@@ -15,8 +15,9 @@ use crate::metadata::membership::partition_map::PartitionMap;
 use crate::metadata::membership::{self, AuthorityRecord, GroupRecord, NewNode, NodeRecord};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
-use crate::metadata::view::{StoreView, record};
+use crate::metadata::view::record;
 use crate::peer::authority::PeerCredentials;
+use crate::store_view::StoreView;
 
 // Commits a change of membership, and returns a refusal as an error.
 

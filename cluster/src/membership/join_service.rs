@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use onggi_storage_engine::error;
-use onggi_storage_engine::format::{Decoder, Encoder, Level, Record};
+use onggi_storage_engine::format::Level;
 
 use crate::client::Route;
 use crate::error::{Error, ErrorKind, Result};
@@ -16,7 +15,7 @@ use crate::format_level;
 use crate::id::{NodeId, TokenId};
 use crate::membership::{JoinToken, Membership, check_zone};
 use crate::metadata::account;
-use crate::metadata::field::{Field, record, struct_fields};
+use crate::metadata::field::{Field, Record};
 use crate::metadata::membership::text::{check_addresses, check_reach, check_release};
 use crate::metadata::membership::{self, NewNode, NodeRecord};
 use crate::metadata::outcome::Outcome;
@@ -122,7 +121,8 @@ fn check(node: &NewNode) -> std::result::Result<(), String> {
 // Owns: the encoding of `Method::JOIN`. These messages are only sent over mutual TLS, because the answer contains the
 // master key.
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("join request", version = 2)]
 pub struct JoinRequest {
     /// The public key that will identify the node. The private key never leaves it.
     pub public_key: [u8; PUBLIC_KEY_BYTES],
@@ -131,11 +131,8 @@ pub struct JoinRequest {
     pub newest: Level,
 }
 
-struct_fields!(JoinRequest { public_key, node, newest });
-
-record!(JoinRequest, "join request", version 2);
-
-#[derive(Clone, PartialEq)]
+#[derive(Clone, PartialEq, Field, Record)]
+#[record("join response")]
 pub struct JoinResponse {
     pub node: NodeId,
     pub cluster_name: String,
@@ -145,20 +142,6 @@ pub struct JoinResponse {
     /// Every node on record, including the new one, so that the others can be reached before the system group's records
     /// are here.
     pub nodes: Vec<NodeRecord>,
-}
-
-struct_fields!(JoinResponse { node, cluster_name, certificate, master_key, nodes });
-
-record!(JoinResponse, "join response");
-
-impl Field for MasterKey {
-    fn write(&self, encoder: &mut Encoder) {
-        self.0.write(encoder);
-    }
-
-    fn read(decoder: &mut Decoder<'_>) -> error::Result<Self> {
-        Field::read(decoder).map(MasterKey)
-    }
 }
 
 impl fmt::Debug for JoinResponse {

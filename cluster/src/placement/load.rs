@@ -6,12 +6,13 @@ use std::ops::ControlFlow;
 use crate::error::Result;
 use crate::id::OwnerKey;
 use crate::metadata::bucket::{self, Counters};
+use crate::metadata::field::Field;
 use crate::metadata::key::OwnerSpace;
 use crate::metadata::membership::RangeRecord;
 use crate::metadata::view::{KeyRange, MetadataView};
 use crate::raft::work::{Halving, Middle};
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Field)]
 pub struct GroupLoad {
     pub owners: u64,
     pub totals: Counters,

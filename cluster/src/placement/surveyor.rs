@@ -8,21 +8,20 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt};
-use onggi_storage_engine::format::Record;
 
 use crate::blocking;
 use crate::client::placement::{Placement, PlacementView};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, NodeId, OwnerKey};
 use crate::metadata::command::Change;
-use crate::metadata::field::{record, struct_fields};
+use crate::metadata::field::{Field, Record};
 use crate::metadata::membership::RangeRecord;
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
 use crate::peer::{Caller, Handlers, Method, Payload};
 use crate::placement::Parts;
 use crate::placement::load::GroupLoad;
-use crate::raft::work::{Middle, Work};
+use crate::raft::work::Work;
 use crate::raft::{Group, GroupSet};
 
 /// Reading a group with a million owners takes some seconds.
@@ -210,33 +209,19 @@ fn surveyed_range(here: Option<RangeRecord>, mapped: Option<RangeRecord>) -> Opt
 
 // Questions to a node about a group that it has (`GROUP_SURVEY`) or leads (`GROUP_WORK`), and the answers.
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("survey request")]
 pub struct SurveyRequest {
     pub group: GroupId,
 }
 
-struct_fields!(SurveyRequest { group });
-
-record!(SurveyRequest, "survey request");
-
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("survey")]
 pub struct Survey {
     /// The leader, as far as the answering node knows.
     pub leader: Option<NodeId>,
     pub load: GroupLoad,
 }
-
-struct_fields!(Survey { leader, load });
-
-record!(Survey, "survey");
-
-struct_fields!(Middle { boundary, below });
-
-struct_fields!(GroupLoad { owners, totals, middle });
-
-struct_fields!(Work { operations, middle });
-
-record!(Work, "work");
 
 #[cfg(test)]
 mod tests {

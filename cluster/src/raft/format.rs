@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use onggi_storage_engine::error::{Error, Result};
-use onggi_storage_engine::format::{Decoder, Encoder, Record};
+use onggi_storage_engine::format::{Decoder, Encoder};
 use openraft::impls::EmptyNode;
 
-use crate::metadata::field::{Field, newtype_fields, record, struct_fields};
+use crate::metadata::field::{Field, Record};
 use crate::raft::options::{EncodedCommand, Entry, LeaderId, LogId, Membership, Payload, StoredMembership, Vote};
 
 const ENTRY_VERSION: u8 = 1;
@@ -19,23 +19,63 @@ const KIND_MEMBERSHIP: u8 = 2;
 /// Version, term, node, index and kind, each at its maximum length.
 const ENTRY_HEADER_BYTES_MAX: usize = 1 + 3 * 10 + 1;
 
-struct_fields!(LeaderId { term, node_id });
-struct_fields!(LogId { leader_id, index });
-struct_fields!(Vote { leader_id, committed });
+/// Like `Field`, for the types of openraft, which cannot implement a trait of another crate here.
+pub trait RaftField: Sized {
+    fn write_to(&self, encoder: &mut Encoder);
+    fn read_from(decoder: &mut Decoder<'_>) -> Result<Self>;
+}
+
+impl RaftField for LeaderId {
+    fn write_to(&self, encoder: &mut Encoder) {
+        encoder.varint(self.term).varint(self.node_id);
+    }
+
+    fn read_from(decoder: &mut Decoder<'_>) -> Result<Self> {
+        Ok(Self { term: decoder.varint()?, node_id: decoder.varint()? })
+    }
+}
+
+impl RaftField for LogId {
+    fn write_to(&self, encoder: &mut Encoder) {
+        self.leader_id.write_to(encoder);
+        encoder.varint(self.index);
+    }
+
+    fn read_from(decoder: &mut Decoder<'_>) -> Result<Self> {
+        Ok(Self { leader_id: RaftField::read_from(decoder)?, index: decoder.varint()? })
+    }
+}
+
+impl RaftField for Vote {
+    fn write_to(&self, encoder: &mut Encoder) {
+        self.leader_id.write_to(encoder);
+        encoder.bool(self.committed);
+    }
+
+    fn read_from(decoder: &mut Decoder<'_>) -> Result<Self> {
+        Ok(Self { leader_id: RaftField::read_from(decoder)?, committed: decoder.bool()? })
+    }
+}
+
+impl RaftField for Option<LogId> {
+    fn write_to(&self, encoder: &mut Encoder) {
+        encoder.option(self.as_ref(), |encoder, log_id| log_id.write_to(encoder));
+    }
+
+    fn read_from(decoder: &mut Decoder<'_>) -> Result<Self> {
+        decoder.option(LogId::read_from)
+    }
+}
 
 /// A vote, as stored on disk.
-#[derive(Debug, PartialEq)]
-pub struct VoteRecord(pub Vote);
-
-newtype_fields!(VoteRecord);
-record!(VoteRecord, "vote");
+#[derive(Debug, PartialEq, Field, Record)]
+#[record("vote")]
+pub struct VoteRecord(#[field(by = RaftField)] pub Vote);
 
 /// A log id, as stored on disk for the committed, the purged and the promised position.
-#[derive(Debug, PartialEq)]
-pub struct LogIdRecord(pub LogId);
-
-newtype_fields!(LogIdRecord);
-record!(LogIdRecord, "log id");
+#[derive(Debug, PartialEq, Field, Record)]
+#[record("log id")]
+pub struct LogIdRecord(#[field(by = RaftField)] pub LogId);
 
 /// The position of a group's state: the last applied entry, and the last membership up to it.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -49,14 +89,14 @@ impl Record for AppliedRecord {
     const VERSION: u8 = 1;
 
     fn encode_fields(&self, encoder: &mut Encoder) {
-        self.last_applied.write(encoder);
-        self.membership.log_id().write(encoder);
+        self.last_applied.write_to(encoder);
+        self.membership.log_id().write_to(encoder);
         encode_membership(encoder, self.membership.membership());
     }
 
     fn decode_fields(_version: u8, decoder: &mut Decoder<'_>) -> Result<Self> {
-        let last_applied = Field::read(decoder)?;
-        let membership_log_id = Field::read(decoder)?;
+        let last_applied = RaftField::read_from(decoder)?;
+        let membership_log_id = RaftField::read_from(decoder)?;
         let membership = StoredMembership::new(membership_log_id, decode_membership(decoder)?);
         Ok(Self { last_applied, membership })
     }
@@ -75,7 +115,7 @@ pub fn encode_entry(entry: &Entry) -> Bytes {
 /// Encodes everything but the command, which comes last.
 pub fn encode_entry_front(encoder: &mut Encoder, entry: &Entry) {
     encoder.u8(ENTRY_VERSION);
-    entry.log_id.write(encoder);
+    entry.log_id.write_to(encoder);
     match &entry.payload {
         Payload::Blank => {
             encoder.u8(KIND_BLANK);
@@ -145,7 +185,7 @@ pub fn decode_membership(decoder: &mut Decoder<'_>) -> Result<Membership> {
 
 fn decode_entry_head(decoder: &mut Decoder<'_>) -> Result<LogId> {
     match decoder.u8()? {
-        ENTRY_VERSION => Field::read(decoder),
+        ENTRY_VERSION => RaftField::read_from(decoder),
         other => Err(Error::corrupt(format!("read log entry: version {other} is not known to this release"))),
     }
 }

@@ -30,9 +30,9 @@ use tokio::sync::Semaphore;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::NodeId;
 use crate::metadata::membership::RangeRecord;
-use crate::metadata::view::StoreView;
 use crate::raft::group::Group;
 use crate::raft::options::{LogId, Membership, StoredMembership};
+use crate::store_view::StoreView;
 
 pub struct ReadGate {
     node: NodeId,

@@ -9,9 +9,9 @@ use onggi_storage_engine::format::{Decoder, Encoder};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 
 use crate::id::GroupId;
-use crate::metadata::field::{Field, enum_fields, newtype_fields, record, struct_fields};
+use crate::metadata::field::{Field, Record, unknown_variant};
 use crate::peer::Payload;
-use crate::raft::format::{command_of, decode_entry, encode_entry_front};
+use crate::raft::format::{RaftField, command_of, decode_entry, encode_entry_front};
 use crate::raft::options::{LogId, TypeConfig, Vote};
 
 type VoteRequest = openraft::raft::VoteRequest<TypeConfig>;
@@ -24,81 +24,114 @@ type TransferResponse = openraft::raft::TransferLeaderResponse<TypeConfig>;
 
 type TransferError = openraft::raft::TransferLeaderError<TypeConfig>;
 
-#[derive(Debug, PartialEq)]
+#[derive(Debug, PartialEq, Field, Record)]
+#[record("vote request")]
 pub struct VoteMessage {
     pub group: GroupId,
+    #[field(by = RaftField)]
     pub request: VoteRequest,
 }
 
-struct_fields!(VoteMessage { group, request });
+#[derive(Debug, PartialEq, Field, Record)]
+#[record("vote answer")]
+pub struct VoteAnswer(#[field(by = RaftField)] pub VoteResponse);
 
-record!(VoteMessage, "vote request");
+impl RaftField for VoteRequest {
+    fn write_to(&self, encoder: &mut Encoder) {
+        self.vote.write_to(encoder);
+        self.last_log_id.write_to(encoder);
+        encoder.bool(self.leadership_transfer);
+    }
 
-struct_fields!(VoteRequest { vote, last_log_id, leadership_transfer });
+    fn read_from(decoder: &mut Decoder<'_>) -> Result<Self> {
+        let (vote, last_log_id) = (RaftField::read_from(decoder)?, RaftField::read_from(decoder)?);
+        Ok(Self { vote, last_log_id, leadership_transfer: decoder.bool()? })
+    }
+}
 
-#[derive(Debug, PartialEq)]
-pub struct VoteAnswer(pub VoteResponse);
+impl RaftField for VoteResponse {
+    fn write_to(&self, encoder: &mut Encoder) {
+        self.vote.write_to(encoder);
+        encoder.bool(self.vote_granted);
+        self.last_log_id.write_to(encoder);
+    }
 
-newtype_fields!(VoteAnswer);
+    fn read_from(decoder: &mut Decoder<'_>) -> Result<Self> {
+        let (vote, vote_granted) = (RaftField::read_from(decoder)?, decoder.bool()?);
+        Ok(Self { vote, vote_granted, last_log_id: RaftField::read_from(decoder)? })
+    }
+}
 
-record!(VoteAnswer, "vote answer");
-
-struct_fields!(VoteResponse { vote, vote_granted, last_log_id });
-
-#[derive(Debug, PartialEq)]
+#[derive(Debug, PartialEq, Field, Record)]
+#[record("leadership transfer")]
 pub struct TransferMessage {
     pub group: GroupId,
+    #[field(by = RaftField)]
     pub request: TransferRequest,
 }
 
-struct_fields!(TransferMessage { group, request });
-
-record!(TransferMessage, "leadership transfer");
-
-impl Field for TransferRequest {
-    fn write(&self, encoder: &mut Encoder) {
-        self.from_leader().write(encoder);
-        self.to_node_id().write(encoder);
-        self.last_log_id().copied().write(encoder);
+impl RaftField for TransferRequest {
+    fn write_to(&self, encoder: &mut Encoder) {
+        self.from_leader().write_to(encoder);
+        encoder.varint(*self.to_node_id());
+        self.last_log_id().copied().write_to(encoder);
     }
 
-    fn read(decoder: &mut Decoder<'_>) -> Result<Self> {
-        Ok(Self::new(Field::read(decoder)?, Field::read(decoder)?, Field::read(decoder)?))
+    fn read_from(decoder: &mut Decoder<'_>) -> Result<Self> {
+        Ok(Self::new(RaftField::read_from(decoder)?, decoder.varint()?, RaftField::read_from(decoder)?))
     }
 }
 
-#[derive(Debug, PartialEq)]
-pub struct TransferAnswer(pub TransferResponse);
+#[derive(Debug, PartialEq, Field, Record)]
+#[record("leadership transfer answer")]
+pub struct TransferAnswer(#[field(by = RaftField)] pub TransferResponse);
 
-newtype_fields!(TransferAnswer);
+impl RaftField for TransferResponse {
+    fn write_to(&self, encoder: &mut Encoder) {
+        encoder.bool(self.is_ok());
+        match self {
+            Ok(()) => {}
+            Err(TransferError::VoteChanged { expected, actual }) => {
+                expected.write_to(encoder.u8(1));
+                actual.write_to(encoder);
+            }
+            Err(TransferError::LogNotFlushed { expected, actual }) => {
+                expected.write_to(encoder.u8(2));
+                actual.write_to(encoder);
+            }
+        }
+    }
 
-record!(TransferAnswer, "leadership transfer answer");
-
-enum_fields!(TransferError {
-    1 => VoteChanged { expected, actual },
-    2 => LogNotFlushed { expected, actual },
-});
+    fn read_from(decoder: &mut Decoder<'_>) -> Result<Self> {
+        if decoder.bool()? {
+            return Ok(Ok(()));
+        }
+        Ok(Err(match decoder.u8()? {
+            1 => TransferError::VoteChanged { expected: Vote::read_from(decoder)?, actual: Vote::read_from(decoder)? },
+            2 => {
+                let expected = RaftField::read_from(decoder)?;
+                TransferError::LogNotFlushed { expected, actual: RaftField::read_from(decoder)? }
+            }
+            other => return Err(unknown_variant("TransferError", other)),
+        }))
+    }
+}
 
 /// The first step of sending a snapshot; its blocks follow. If `file_bytes` is 0, it only asks whether a snapshot would
 /// be accepted.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, PartialEq, Field, Record)]
+#[record("begin of a snapshot")]
 pub struct SnapshotBegin {
     pub group: GroupId,
+    #[field(by = RaftField)]
     pub vote: Vote,
     pub file_bytes: u64,
 }
 
-struct_fields!(SnapshotBegin { group, vote, file_bytes });
-
-record!(SnapshotBegin, "begin of a snapshot");
-
 /// The answer to `SnapshotBegin`: the number that the receiver gave to the transfer.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, PartialEq, Field, Record)]
+#[record("begun snapshot")]
 pub struct SnapshotBegun(pub u64);
-
-newtype_fields!(SnapshotBegun);
-
-record!(SnapshotBegun, "begun snapshot");
 
 /// A part of the snapshot file. Its bytes follow the encoded fields.
 #[derive(Debug, PartialEq)]
@@ -135,20 +168,17 @@ impl SnapshotBlock {
 }
 
 /// The last step: the file is complete and can be installed. The answer is the vote of the receiver.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, PartialEq, Field, Record)]
+#[record("end of a snapshot")]
 pub struct SnapshotEnd {
     pub group: GroupId,
     pub transfer: u64,
 }
 
-struct_fields!(SnapshotEnd { group, transfer });
-
-record!(SnapshotEnd, "end of a snapshot");
-
 // Append message: log entries sent to a follower. A heartbeat is an append without entries.
-// Owns: the encoding. The sender copies only small commands, and the receiver copies none.  ```text request = version
-// u8 ‖ group ‖ vote ‖ previous log id? ‖ committed log id? ‖ count ‖ (length ‖ entry)* answer  = version u8 ‖ kind u8 ‖
-// [last log id? of a partial success | vote of a higher one] ```
+// The sender copies only small commands, and the receiver copies none.
+//   request = version u8 ‖ group ‖ vote ‖ previous log id? ‖ committed log id? ‖ count ‖ (length ‖ entry)*
+//   answer  = version u8 ‖ kind u8 ‖ [last log id? of a partial success | vote of a higher one]
 
 const VERSION: u8 = 1;
 
@@ -163,9 +193,9 @@ pub fn encode_append(group: GroupId, request: &AppendRequest) -> Payload {
     let mut encoder = Encoder::new();
     encoder.u8(VERSION);
     group.write(&mut encoder);
-    request.vote.write(&mut encoder);
-    request.prev_log_id.write(&mut encoder);
-    request.leader_commit.write(&mut encoder);
+    request.vote.write_to(&mut encoder);
+    request.prev_log_id.write_to(&mut encoder);
+    request.leader_commit.write_to(&mut encoder);
     encoder.varint(request.entries.len() as u64);
     for entry in &request.entries {
         let mut front = Encoder::new();
@@ -190,9 +220,9 @@ pub fn decode_append(bytes: &Bytes) -> Result<(GroupId, AppendRequest)> {
         other => return Err(Error::corrupt(format!("read append: version {other} is not known to this release"))),
     }
     let group = Field::read(&mut decoder)?;
-    let vote = Field::read(&mut decoder)?;
-    let prev_log_id: Option<LogId> = Field::read(&mut decoder)?;
-    let leader_commit = Field::read(&mut decoder)?;
+    let vote = RaftField::read_from(&mut decoder)?;
+    let prev_log_id: Option<LogId> = RaftField::read_from(&mut decoder)?;
+    let leader_commit = RaftField::read_from(&mut decoder)?;
     let entries = decoder.list(|decoder| decode_entry(&decoder.shared_bytes()?))?;
     decoder.finish()?;
     let mut expected = prev_log_id.map_or(0, |log_id| log_id.index + 1)..;
@@ -204,25 +234,36 @@ pub fn decode_append(bytes: &Bytes) -> Result<(GroupId, AppendRequest)> {
 
 type AppendResponse = AppendEntriesResponse<TypeConfig>;
 
-#[derive(Debug, PartialEq)]
-pub struct AppendAnswer(pub AppendResponse);
+#[derive(Debug, PartialEq, Field, Record)]
+#[record("append answer")]
+pub struct AppendAnswer(#[field(by = RaftField)] pub AppendResponse);
 
-newtype_fields!(AppendAnswer);
+impl RaftField for AppendResponse {
+    fn write_to(&self, encoder: &mut Encoder) {
+        match self {
+            Self::Success => _ = encoder.u8(0),
+            Self::PartialSuccess(last) => last.write_to(encoder.u8(1)),
+            Self::Conflict => _ = encoder.u8(2),
+            Self::HigherVote(vote) => vote.write_to(encoder.u8(3)),
+        }
+    }
 
-record!(AppendAnswer, "append answer");
-
-enum_fields!(AppendResponse {
-    0 => Success,
-    1 => PartialSuccess(last),
-    2 => Conflict,
-    3 => HigherVote(vote),
-});
+    fn read_from(decoder: &mut Decoder<'_>) -> Result<Self> {
+        match decoder.u8()? {
+            0 => Ok(Self::Success),
+            1 => RaftField::read_from(decoder).map(Self::PartialSuccess),
+            2 => Ok(Self::Conflict),
+            3 => RaftField::read_from(decoder).map(Self::HigherVote),
+            other => Err(unknown_variant("AppendResponse", other)),
+        }
+    }
+}
 
 // Pulse message: one message to another node about all groups that the sender leads and the other node follows.
 // Owns: the encoding of the message and its answer.
 
 /// States that the sender leads this group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub struct Beat {
     pub group: GroupId,
     pub term: u64,
@@ -230,27 +271,19 @@ pub struct Beat {
     pub committed_next: u64,
 }
 
-struct_fields!(Beat { group, term, committed_next });
-
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, Field, Record)]
+#[record("pulse")]
 pub struct Pulse {
     pub beats: Vec<Beat>,
 }
 
-struct_fields!(Pulse { beats });
-
-record!(Pulse, "pulse");
-
 /// The groups in which the receiver does not follow as it should. The leader sends each of them a heartbeat. Groups
 /// that the receiver does not have are left out.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, Field, Record)]
+#[record("pulse answer")]
 pub struct PulseAnswer {
     pub astray: Vec<GroupId>,
 }
-
-struct_fields!(PulseAnswer { astray });
-
-record!(PulseAnswer, "pulse answer");
 
 #[cfg(test)]
 mod tests {

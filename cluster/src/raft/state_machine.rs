@@ -26,7 +26,7 @@ use crate::metadata::command::Command;
 use crate::metadata::key::GroupSpace;
 use crate::metadata::membership::RangeRecord;
 use crate::metadata::outcome::Outcome;
-use crate::metadata::view::{MetadataView, Overlay, StoreView, record};
+use crate::metadata::view::{MetadataView, Overlay, record};
 use crate::raft::floor;
 use crate::raft::format::AppliedRecord;
 use crate::raft::group_keys::GroupKeys;
@@ -34,6 +34,7 @@ use crate::raft::group_members::voter_sets;
 use crate::raft::linearizable::ReadGate;
 use crate::raft::options::{Applied, Entry, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::raft::snapshot::{Snapshot, SnapshotBuilder, SnapshotData, Snapshots};
+use crate::store_view::StoreView;
 
 /// A batch is written at this many entries or command bytes, whichever comes first. Large enough to spread the cost of
 /// a write, and small enough that the first proposer in a long queue does not wait for the last.

@@ -27,9 +27,10 @@ use crate::metadata::account;
 use crate::metadata::command::{Change, Command};
 use crate::metadata::outcome::Outcome;
 use crate::metadata::system_change::SystemChange;
-use crate::metadata::view::{MetadataView, StoreView};
+use crate::metadata::view::MetadataView;
 use crate::peer::Handlers;
 use crate::peer::memory::{Network, NetworkOptions};
+use crate::store_view::StoreView;
 use crate::testing::{initialization, until};
 
 pub const ANNA: NodeId = NodeId(1);

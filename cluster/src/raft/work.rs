@@ -12,11 +12,13 @@ use onggi_storage_engine::id::mix64;
 use tokio::time::Instant;
 
 use crate::id::OwnerKey;
+use crate::metadata::field::{Field, Record};
 use crate::metadata::membership::RangeRecord;
 use crate::raft::group::Group;
 
 /// The work in the last minute.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field, Record)]
+#[record("work")]
 pub struct Work {
     pub operations: u64,
     /// Where to divide the operations. `None`: all were for one owner, or there were none.
@@ -136,7 +138,7 @@ impl Group {
 
 // The best place between two owners to split a group, for whatever quantity is to be halved.
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
 pub struct Middle {
     /// The first owner of the upper half.
     pub boundary: OwnerKey,

@@ -10,8 +10,8 @@ use crate::blocking;
 use crate::client::placement::Placement;
 use crate::error::Result;
 use crate::id::{GroupId, NodeId};
-use crate::metadata::view::StoreView;
 use crate::raft::{LogPosition, StoredReplica};
+use crate::store_view::StoreView;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DriveReport {

@@ -5,12 +5,10 @@ mod drive;
 use std::fmt;
 
 use bytes::Bytes;
-use onggi_storage_engine::error::Result;
-use onggi_storage_engine::format::{Decoder, Encoder};
 
 use crate::id::{UserId, VersionId};
 use crate::metadata::account::PasswordHash;
-use crate::metadata::field::{Field, enum_fields, record, struct_fields};
+use crate::metadata::field::{Field, Record};
 use crate::metadata::object::{Checksum, ETag};
 use crate::metadata::region::{MirrorDigest, MirroredSettings};
 use crate::metadata::replication::{Replica, ReplicaTags};
@@ -24,73 +22,60 @@ pub use drive::{
 };
 
 /// A bucket of the other region, and the user who must own it.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Field)]
 pub struct Target {
     /// The name of the user, because user numbers differ between clusters.
     pub owner: String,
     pub bucket: String,
 }
 
-struct_fields!(Target { owner, bucket });
-
 /// Answered by `VersionsPut`.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("put versions")]
 pub struct PutVersions {
     pub target: Target,
     pub versions: Vec<SentVersion>,
 }
 
-struct_fields!(PutVersions { target, versions });
-
-record!(PutVersions, "put versions");
-
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field)]
 #[expect(clippy::large_enum_variant, reason = "tags seldom change afterwards")]
 pub enum SentVersion {
     /// A version with all of its bytes. A delete marker has none.
+    #[tag(0)]
     Whole { replica: Replica, payload: Bytes },
     /// Changed tags of a version that was sent before, or came from another region.
+    #[tag(1)]
     Tags { key: String, version: VersionId, tags: ReplicaTags },
 }
 
-enum_fields!(SentVersion { 0 => Whole { replica, payload }, 1 => Tags { key, version, tags } });
-
 /// One entry for each version, in order: why it was refused, or `None` if it exists there.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("versions put")]
 pub struct VersionsPut {
     pub failures: Vec<Option<String>>,
 }
 
-struct_fields!(VersionsPut { failures });
-
-record!(VersionsPut, "versions put");
-
 /// Answered by `VersionOffered`.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("offer version")]
 pub struct OfferVersion {
     pub target: Target,
     pub replica: Replica,
 }
 
-struct_fields!(OfferVersion { target, replica });
-
-record!(OfferVersion, "offer version");
-
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("version offered")]
 pub enum VersionOffered {
+    #[tag(0)]
     Stands,
     /// `pieces` have already arrived: number, bytes and MD5.
-    Wanted {
-        pieces: Vec<(u16, (u64, [u8; 16]))>,
-    },
+    #[tag(1)]
+    Wanted { pieces: Vec<(u16, (u64, [u8; 16]))> },
 }
 
-enum_fields!(VersionOffered { 0 => Stands, 1 => Wanted { pieces } });
-
-record!(VersionOffered, "version offered");
-
 /// The bytes follow as the body. Answered by `PieceStored`.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("put piece")]
 pub struct PutPiece {
     pub target: Target,
     pub key: String,
@@ -102,78 +87,56 @@ pub struct PutPiece {
     pub checksum: Option<Checksum>,
 }
 
-struct_fields!(PutPiece { target, key, version, number, md5, checksum });
-
-record!(PutPiece, "put piece");
-
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("piece stored")]
 pub struct PieceStored {
     pub md5: [u8; 16],
 }
 
-struct_fields!(PieceStored { md5 });
-
-record!(PieceStored, "piece stored");
-
 /// The answer is empty, and means that the version exists there.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("finish version")]
 pub struct FinishVersion {
     pub target: Target,
     pub replica: Replica,
     pub pieces: Vec<PartReference>,
 }
 
-struct_fields!(FinishVersion { target, replica, pieces });
-
-record!(FinishVersion, "finish version");
-
 /// Answered by `ComparedVersions`.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("compare versions")]
 pub struct CompareVersions {
     pub target: Target,
     /// `None`: from the first version of the first key.
     pub after: Option<NamedVersion>,
 }
 
-struct_fields!(CompareVersions { target, after });
-
-record!(CompareVersions, "compare versions");
-
 /// A page of the versions in the target, by key and then newest first.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("compared versions")]
 pub struct ComparedVersions {
     pub versions: Vec<KnownVersion>,
     pub more: bool,
 }
 
-struct_fields!(ComparedVersions { versions, more });
-
-record!(ComparedVersions, "compared versions");
-
 /// Answered by `VersionsFound`.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("find versions")]
 pub struct FindVersions {
     pub target: Target,
     /// Each with the clock of its tags.
     pub versions: Vec<(NamedVersion, u64)>,
 }
 
-struct_fields!(FindVersions { target, versions });
-
-record!(FindVersions, "find versions");
-
 /// One entry for each version, in order: whether it exists there, with tags that are not older.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("versions found")]
 pub struct VersionsFound {
     pub stand: Vec<bool>,
 }
 
-struct_fields!(VersionsFound { stand });
-
-record!(VersionsFound, "versions found");
-
 /// The properties by which two regions recognize the same version.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field)]
 pub struct KnownVersion {
     pub key: String,
     pub version: VersionId,
@@ -182,11 +145,10 @@ pub struct KnownVersion {
     pub content: Option<(u64, ETag)>,
 }
 
-struct_fields!(KnownVersion { key, version, tags_clock, content });
-
 /// All users of the caller with numbers from `first` to `last`, in order. Users who are missing were deleted. Answered
 /// by `ComparedUsers`.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("compare users")]
 pub struct CompareUsers {
     /// Revision of the caller's accounts when they were read.
     pub revision: u64,
@@ -196,32 +158,22 @@ pub struct CompareUsers {
     pub users: Vec<(UserId, Option<MirrorDigest>)>,
 }
 
-struct_fields!(CompareUsers { revision, first, last, users });
-
-record!(CompareUsers, "compare users");
-
 /// Users who are missing at the other side, or differ there.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("compared users")]
 pub struct ComparedUsers {
     pub wanted: Vec<UserId>,
 }
 
-struct_fields!(ComparedUsers { wanted });
-
-record!(ComparedUsers, "compared users");
-
 /// Answered by `UsersPut`.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("put users")]
 pub struct PutUsers {
     pub revision: u64,
     pub users: Vec<SentUser>,
 }
 
-struct_fields!(PutUsers { revision, users });
-
-record!(PutUsers, "put users");
-
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field)]
 pub struct SentUser {
     pub number: UserId,
     pub name: String,
@@ -232,9 +184,7 @@ pub struct SentUser {
     pub digest: MirrorDigest,
 }
 
-struct_fields!(SentUser { number, name, enabled, quota_bytes, password, keys, digest });
-
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field)]
 pub struct SentKey {
     pub access_key: String,
     pub secret: OpenSecret,
@@ -243,22 +193,10 @@ pub struct SentKey {
     pub description: String,
 }
 
-struct_fields!(SentKey { access_key, secret, created_ms, enabled, description });
-
 /// The plain secret of an access key, between decryption with one master key and encryption with the other. It is never
 /// printed and never part of a record.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Field)]
 pub struct OpenSecret(pub Vec<u8>);
-
-impl Field for OpenSecret {
-    fn write(&self, encoder: &mut Encoder) {
-        encoder.bytes(&self.0);
-    }
-
-    fn read(decoder: &mut Decoder<'_>) -> Result<Self> {
-        decoder.bytes().map(|secret| Self(secret.to_vec()))
-    }
-}
 
 impl fmt::Debug for OpenSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -267,28 +205,22 @@ impl fmt::Debug for OpenSecret {
 }
 
 /// One entry for each user, in order: what was not taken over, or `None`.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("users put")]
 pub struct UsersPut {
     pub left_out: Vec<Option<String>>,
 }
 
-struct_fields!(UsersPut { left_out });
-
-record!(UsersPut, "users put");
-
 /// Gives a bucket of the other region the settings of this one. The answer is empty: the bucket has these settings, or
 /// had them and was changed there since.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("match bucket")]
 pub struct MatchBucket {
     pub target: Target,
     pub location: String,
     /// The policy has the names and numbers of the caller's region.
     pub settings: MirroredSettings,
 }
-
-struct_fields!(MatchBucket { target, location, settings });
-
-record!(MatchBucket, "match bucket");
 
 #[cfg(test)]
 mod tests {

@@ -21,8 +21,9 @@ use crate::metadata::object::command::{PutObject, VersionSelector, WriteConditio
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::system_change::SystemChange;
-use crate::metadata::view::{MetadataView, StoreView};
+use crate::metadata::view::MetadataView;
 use crate::metadata::{bucket, object};
+use crate::store_view::StoreView;
 use crate::testing::put_object;
 
 mod busy;

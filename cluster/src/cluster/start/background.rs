@@ -18,12 +18,13 @@ use crate::id::{GroupId, NodeId, VolumeId};
 use crate::keepers::lifecycle::LifecycleKeeper;
 use crate::keepers::{dropped_buckets, trees};
 use crate::membership::LevelReport;
-use crate::metadata::view::{MetadataView, StoreView};
+use crate::metadata::view::MetadataView;
 use crate::metadata::volume::VolumeRecord;
 use crate::metadata::{membership, volume};
 use crate::placement::mover::{AutoSplit, Director, GroupMover, HasBytes, LocalGroups, PlacementUpdater, Splitter};
 use crate::placement::{Parts, Surveyor};
 use crate::raft::GroupSet;
+use crate::store_view::StoreView;
 
 impl Starting {
     /// Returns the handle for the rest of the program, which works before the node can serve requests.

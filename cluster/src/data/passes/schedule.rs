@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use crate::data::backfills::GroupFill;
 use crate::id::GroupId;
+use crate::metadata::field::{Field, Record};
 
 /// Time from a failed pass to the next attempt.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
@@ -18,7 +19,8 @@ const RETRY_PAUSE: Duration = Duration::from_secs(60);
 const BACKFILL_PAUSE: Duration = Duration::from_secs(1);
 
 /// Progress of a replica that gets the bytes of a group.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field, Record)]
+#[record("back-fill progress")]
 pub struct BackfillProgress {
     /// Everything that is named in the records up to the wanted entry is here.
     pub complete: bool,

@@ -8,12 +8,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use onggi_storage_engine::format::Record;
 use parking_lot::Mutex;
 
 use crate::error::Result;
 use crate::id::NodeId;
-use crate::metadata::field::{record, struct_fields};
+use crate::metadata::field::{Field, Record};
 use crate::peer::{Caller, Handlers, Method, Payload, Peers};
 use crate::placement::planner::{GroupView, NodeState, NodeView};
 
@@ -25,14 +24,11 @@ pub struct GoneNodes {
     nodes: Arc<Mutex<Vec<NodeId>>>,
 }
 
-#[derive(Debug, PartialEq)]
+#[derive(Debug, PartialEq, Field, Record)]
+#[record("gone nodes")]
 struct GoneAnswer {
     nodes: Vec<NodeId>,
 }
-
-struct_fields!(GoneAnswer { nodes });
-
-record!(GoneAnswer, "gone nodes");
 
 impl GoneNodes {
     pub fn now(&self) -> Vec<NodeId> {

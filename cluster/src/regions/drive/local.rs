@@ -23,6 +23,7 @@ use crate::metadata::names::drive_bucket_names;
 use crate::metadata::object::command::NewContent;
 use crate::metadata::outcome::{EntryChanged, Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
+use crate::metadata::replication::source::parts;
 use crate::metadata::tree::command::{
     AppendSession, At, Below, CreateSession, FinishSession, KeptRevision, PutFile, SeenEntry, TreeChange, WriteMode,
 };
@@ -36,7 +37,6 @@ use crate::regions::drive::{DriveAccess, NameRules};
 use crate::regions::message::{
     DriveChange, DriveChanged, DriveQuery, DriveSnapshot, DriveUpload, Place, ReplacedFile, UploadSource,
 };
-use crate::regions::source::parts;
 
 /// Maximum number of concurrent changes in one call. They share syncs of the log.
 const CHANGES_AT_ONCE_MAX: usize = 64;

@@ -3,14 +3,14 @@
 use bytes::Bytes;
 
 use crate::id::{EntryId, UploadId, UserId};
-use crate::metadata::field::{enum_fields, record, struct_fields};
+use crate::metadata::field::{Field, Record};
 use crate::metadata::object::ETag;
 use crate::metadata::tree::EntryName;
 use crate::metadata::tree::command::{NewFile, SeenEntry};
-use crate::metadata::tree::query::{LiveEntry, LiveItem, News, Whereabouts};
+use crate::metadata::tree::query::{News, Whereabouts};
 
 /// The user whose drive is meant.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Field)]
 pub struct DriveUser {
     /// The user's number at home.
     pub number: UserId,
@@ -19,28 +19,32 @@ pub struct DriveUser {
 }
 
 /// Asks which of the caller's users have a drive here. Answered by `DriveList`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
+#[record("list drives")]
 pub struct ListDrives {
     /// Range of user numbers at home.
     pub first: u64,
     pub last: u64,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[record("drive list")]
 pub struct DriveList {
     /// Each with the sequence number of the drive.
     pub drives: Vec<(UserId, u64)>,
 }
 
 /// Answered by `DriveSnapshot`.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("look at drive")]
 pub struct LookAtDrive {
     pub user: DriveUser,
     pub query: DriveQuery,
 }
 
 /// Sets the next mark, if `mark` is still the last one. Answered by the `MarkRecord` that was there.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[record("mark drive")]
 pub struct MarkDrive {
     pub user: DriveUser,
     /// When the drive at home was created.
@@ -50,7 +54,7 @@ pub struct MarkDrive {
 }
 
 /// A request for parts of a drive, which are read from one snapshot.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Field)]
 pub struct DriveQuery {
     /// Return the rows of the feed after this one.
     pub after: Option<u64>,
@@ -61,7 +65,8 @@ pub struct DriveQuery {
     pub folders: Vec<(EntryId, String)>,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("seen of a drive")]
 pub struct DriveSnapshot {
     /// Differs between any two drives that this user ever had here.
     pub created_ms: u64,
@@ -79,7 +84,7 @@ pub struct DriveSnapshot {
     pub folders: Vec<FolderPage>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Field)]
 pub struct FolderPage {
     pub children: Vec<EntryId>,
     /// The name after which the listing continues. `None`: it is complete.
@@ -87,20 +92,21 @@ pub struct FolderPage {
 }
 
 /// The changes are independent of each other. Answered by `DriveChangeResults`, in the same order.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("change drive")]
 pub struct ChangeDrive {
     pub user: DriveUser,
     pub changes: Vec<DriveChange>,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field)]
 pub struct Place {
     pub folder: EntryId,
     pub name: EntryName,
 }
 
 /// An existing file that gets new contents.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Field)]
 pub struct ReplacedFile {
     pub seen: SeenEntry,
     /// Its current revision.
@@ -110,75 +116,64 @@ pub struct ReplacedFile {
     pub rival: Option<String>,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field)]
 pub enum DriveChange {
-    MakeFolder {
-        at: Place,
-    },
+    #[tag(1)]
+    MakeFolder { at: Place },
     /// `over`: `None` if no file is replaced.
-    PutFile {
-        at: Place,
-        over: Option<ReplacedFile>,
-        file: NewFile,
-        payload: Bytes,
-    },
+    #[tag(2)]
+    PutFile { at: Place, over: Option<ReplacedFile>, file: NewFile, payload: Bytes },
     /// The same as `PutFile`, for bytes that were uploaded before.
-    FinishFile {
-        at: Place,
-        over: Option<ReplacedFile>,
-        file: NewFile,
-        bytes: u64,
-        upload: UploadId,
-    },
-    Move {
-        seen: SeenEntry,
-        to: Place,
-    },
+    #[tag(3)]
+    FinishFile { at: Place, over: Option<ReplacedFile>, file: NewFile, bytes: u64, upload: UploadId },
+    #[tag(4)]
+    Move { seen: SeenEntry, to: Place },
     /// Renames an entry in its folder, by adding the name of a region or a number.
-    StepAside {
-        seen: SeenEntry,
-        rival: Option<String>,
-    },
+    #[tag(5)]
+    StepAside { seen: SeenEntry, rival: Option<String> },
     /// Moves an entry to the trash if it has not changed. `version` is a file's current revision or a folder's
     /// `subtree_seq`.
-    Remove {
-        seen: SeenEntry,
-        version: u64,
-    },
+    #[tag(6)]
+    Remove { seen: SeenEntry, version: u64 },
     /// Restores an entry from the trash.
-    Revive {
-        trashed: u64,
-        at: Place,
-    },
+    #[tag(7)]
+    Revive { trashed: u64, at: Place },
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("drive change results")]
 pub struct DriveChangeResults {
     pub results: Vec<DriveChanged>,
 }
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field)]
 #[expect(clippy::large_enum_variant, reason = "almost every change is made")]
 pub enum DriveChanged {
     /// The entry after the change.
+    #[tag(1)]
     Done { entry: EntryId, whereabouts: Whereabouts },
     /// The drive has changed since it was read, so read it again.
+    #[tag(2)]
     Outdated,
     /// The target folder is inside the folder to move.
+    #[tag(3)]
     Circle,
     /// The change would be refused again, for this reason.
+    #[tag(4)]
     Refused(String),
 }
 
 /// Uploads a file in consecutive pieces. Answered by `DriveUpload`.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("open drive upload")]
 pub struct OpenDriveUpload {
     pub user: DriveUser,
     pub source: UploadSource,
 }
 
 /// The file to send. An upload of the same source continues where it stopped.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
+#[record("upload source")]
 pub struct UploadSource {
     pub entry: EntryId,
     pub rev: u64,
@@ -187,7 +182,8 @@ pub struct UploadSource {
     pub etag: ETag,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
+#[record("drive upload")]
 pub struct DriveUpload {
     pub upload: UploadId,
     /// Number of bytes received.
@@ -195,7 +191,8 @@ pub struct DriveUpload {
 }
 
 /// The bytes follow as the body. Answered by `DriveUpload`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[record("put drive piece")]
 pub struct PutDrivePiece {
     pub user: DriveUser,
     pub upload: UploadId,
@@ -204,7 +201,8 @@ pub struct PutDrivePiece {
 }
 
 /// Answered by the bytes themselves.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[record("read drive")]
 pub struct ReadDrive {
     pub user: DriveUser,
     pub entry: EntryId,
@@ -213,77 +211,12 @@ pub struct ReadDrive {
     pub end: u64,
 }
 
-struct_fields!(ListDrives { first, last });
-record!(ListDrives, "list drives");
-
-struct_fields!(DriveList { drives });
-record!(DriveList, "drive list");
-
-struct_fields!(DriveUser { number, name });
-
-struct_fields!(LookAtDrive { user, query });
-record!(LookAtDrive, "look at drive");
-
-struct_fields!(MarkDrive { user, home_created_ms, mark });
-record!(MarkDrive, "mark drive");
-
-struct_fields!(DriveQuery { after, entries, places, folders });
-
-struct_fields!(DriveSnapshot { created_ms, seq, feed_floor, news, news_end, whereabouts, at, folders });
-record!(DriveSnapshot, "seen of a drive");
-
-struct_fields!(FolderPage { children, next });
-
-enum_fields!(News { 1 => Changed(entry), 2 => Left { entry, parent, key } });
-
-enum_fields!(Whereabouts { 1 => Live(live), 2 => Trashed { seq }, 3 => Buried { parent }, 4 => Gone });
-
-struct_fields!(LiveEntry { entry, parent, name, changed_seq, item });
-
-enum_fields!(LiveItem { 1 => Folder { subtree_seq }, 2 => File { rev, bytes, file } });
-
-struct_fields!(ChangeDrive { user, changes });
-record!(ChangeDrive, "change drive");
-
-struct_fields!(Place { folder, name });
-
-struct_fields!(ReplacedFile { seen, rev, rival });
-
-enum_fields!(DriveChange {
-    1 => MakeFolder { at },
-    2 => PutFile { at, over, file, payload },
-    3 => FinishFile { at, over, file, bytes, upload },
-    4 => Move { seen, to },
-    5 => StepAside { seen, rival },
-    6 => Remove { seen, version },
-    7 => Revive { trashed, at },
-});
-
-struct_fields!(DriveChangeResults { results });
-record!(DriveChangeResults, "drive change results");
-
-enum_fields!(DriveChanged { 1 => Done { entry, whereabouts }, 2 => Outdated, 3 => Circle, 4 => Refused(reason) });
-
-struct_fields!(OpenDriveUpload { user, source });
-record!(OpenDriveUpload, "open drive upload");
-
-struct_fields!(UploadSource { entry, rev, bytes, etag });
-record!(UploadSource, "upload source");
-
-struct_fields!(DriveUpload { upload, received });
-record!(DriveUpload, "drive upload");
-
-struct_fields!(PutDrivePiece { user, upload, offset, bytes });
-record!(PutDrivePiece, "put drive piece");
-
-struct_fields!(ReadDrive { user, entry, rev, first, end });
-record!(ReadDrive, "read drive");
-
 #[cfg(test)]
 mod tests {
     use expect_test::expect_file;
 
     use crate::metadata::object::ObjectHeaders;
+    use crate::metadata::tree::query::{LiveEntry, LiveItem};
     use crate::metadata::tree::twins::MarkRecord;
     use crate::regions::message::drive::*;
     use crate::regions::message::tests::line;

@@ -22,6 +22,7 @@ use crate::metadata::command::Change;
 use crate::metadata::object::{Checksum, Content};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
+use crate::metadata::replication::source::{Source, SourceVersion};
 use crate::metadata::replication::{Destination, PutReplica, ReplicaContent, SetReplicaTags};
 use crate::metadata::upload::PartReference;
 use crate::regions::link::{RegionBody, RegionCall, RegionMethod};
@@ -31,7 +32,6 @@ use crate::regions::message::{
 use crate::regions::sender::RegionSender;
 use crate::regions::sender::rows::TURN;
 use crate::regions::sender::tasks::run_concurrently;
-use crate::regions::source::{Source, SourceVersion};
 
 /// Larger versions are sent separately, in pieces that are not sent again after an interruption.
 pub const SMALL_BYTES_MAX: u64 = 1 << 20;

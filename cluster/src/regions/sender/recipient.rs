@@ -16,13 +16,13 @@ use crate::metadata::command::Change;
 use crate::metadata::key::BucketSpace;
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
+use crate::metadata::replication::source::Source;
 use crate::metadata::replication::{self, Destination, OutboxRecord, RefillOutbox, SettleOutbox, Settled, Settlement};
 use crate::metadata::view::MetadataView;
 use crate::regions::sender::delivery::{Delivery, DeliveryResult, SMALL_BYTES_MAX};
 use crate::regions::sender::roster::MirroredBucket;
 use crate::regions::sender::standing::{Backlog, BucketState};
 use crate::regions::sender::{Place, RegionSender};
-use crate::regions::source::Source;
 
 /// Rows that are read together, and settled by one command.
 const PAGE: usize = 512;

@@ -11,6 +11,7 @@ use onggi_storage_engine::format::Record;
 use tokio::time::{Instant, sleep};
 
 use crate::error::{ErrorKind, Result};
+use crate::metadata::replication::source::Source;
 use crate::regions::comparison::NamedVersion;
 use crate::regions::link::{CallPermits, RegionMethod};
 use crate::regions::message::{FindVersions, VersionsFound};
@@ -19,7 +20,6 @@ use crate::regions::sender::recipient::Recipient;
 use crate::regions::sender::standing::BucketState;
 use crate::regions::sender::tasks::SenderTask;
 use crate::regions::sender::{Place, RegionSender};
-use crate::regions::source::Source;
 
 /// Several pages keep a link with a long round trip busy, while the last answers to one arrive and it is settled.
 const PAGES_AT_ONCE: usize = 4;

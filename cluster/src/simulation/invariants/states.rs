@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use crate::id::GroupId;
-use crate::metadata::view::{KeyRange, MetadataView, StoreView};
+use crate::metadata::view::{KeyRange, MetadataView};
 use crate::raft::GroupKeys;
 use crate::simulation::world::World;
+use crate::store_view::StoreView;
 
 /// Returns the applied position and a checksum of all records, by group, for all replicas that are up.
 fn states(world: &World) -> BTreeMap<GroupId, Vec<(u64, Vec<u8>, u32)>> {

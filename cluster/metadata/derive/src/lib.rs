@@ -1,0 +1,344 @@
+//! Derives `Field` and `Record` (`onggi_metadata::field`), so that one declaration gives a type, its bytes and its sample.
+//! Invariant: fields are written in the order of their declaration. `format_test` notices when that changes.
+
+use proc_macro2::{Span, TokenStream};
+use quote::{format_ident, quote};
+use syn::parse::ParseStream;
+use syn::{Attribute, Data, DeriveInput, Error, Expr, Fields, Ident, LitInt, LitStr, Member, Result, Token, Type};
+
+/// Implements `Field` for a struct or an enum.
+///
+/// Each variant of an enum has a `#[tag(NUMBER)]`, which is written first. `#[tag(of = FIELD)]` takes the number from
+/// the enum in that field, so the numbers of both enums must differ. `#[field(by = TRAIT)]` encodes a field of a foreign
+/// type by the `write_to` and `read_from` of another trait.
+#[proc_macro_derive(Field, attributes(tag, field))]
+pub fn derive_field(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
+    expand(input, |input| match &input.data {
+        Data::Struct(data) => struct_field(&input.ident, &data.fields),
+        Data::Enum(data) => enum_field(&input.ident, data),
+        Data::Union(_) => Err(Error::new_spanned(input, "a union has no encoding")),
+    })
+}
+
+/// Implements `Record`, given `#[record("name")]`, or `#[record("name", version = 2)]` if the first release wrote a
+/// version other than 1.
+///
+/// The record is written as its `Field`. If a struct has got fields since, it is no `Field`: these come last, each with
+/// `#[since(level = 2)]`, and each level makes a version. Older records have their `Default`, or `absent = VALUE`.
+#[proc_macro_derive(Record, attributes(record, since))]
+pub fn derive_record(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
+    expand(input, record)
+}
+
+fn expand(
+    input: proc_macro::TokenStream,
+    derive: impl FnOnce(&DeriveInput) -> Result<TokenStream>,
+) -> proc_macro::TokenStream {
+    let code = syn::parse(input).and_then(|input| derive(&input)).unwrap_or_else(Error::into_compile_error);
+    quote!(const _: () = {
+        use ::onggi_metadata::field::{self as __field, Decoder, Encoder, Field as _};
+        #code
+    };)
+    .into()
+}
+
+/// A field of a struct or variant.
+struct Part {
+    member: Member,
+    /// The variable that holds it in generated code.
+    variable: Ident,
+    kind: Type,
+    by: Option<syn::Path>,
+}
+
+impl Part {
+    fn all(fields: &Fields) -> Result<Vec<Self>> {
+        let part = |(at, (member, field)): (usize, (Member, &syn::Field))| {
+            let by = attribute(&field.attrs, "field")
+                .map(|by| by.parse_args_with(|input: ParseStream<'_>| value(input, "by")));
+            Ok(Self { member, variable: format_ident!("part_{at}"), kind: field.ty.clone(), by: by.transpose()? })
+        };
+        fields.members().zip(fields).enumerate().map(part).collect()
+    }
+
+    fn write(&self) -> TokenStream {
+        let variable = &self.variable;
+        match &self.by {
+            Some(by) => quote!(#by::write_to(#variable, encoder);),
+            None => quote!(__field::Field::write(#variable, encoder);),
+        }
+    }
+
+    fn read(&self) -> TokenStream {
+        let member = &self.member;
+        match &self.by {
+            Some(by) => quote!(#member: #by::read_from(decoder)?,),
+            None => quote!(#member: __field::Field::read(decoder)?,),
+        }
+    }
+
+    /// Texts are named `Holder.field`. Those in a field without a name are named `unnamed`.
+    fn visit(&self, holder: &Ident, unnamed: &TokenStream) -> Option<TokenStream> {
+        let name = match &self.member {
+            Member::Named(name) => {
+                let name = format!("{holder}.{name}");
+                quote!(#name)
+            }
+            Member::Unnamed(_) => unnamed.clone(),
+        };
+        let variable = &self.variable;
+        self.by.is_none().then(|| quote!(__field::Field::visit_texts(#variable, #name, visit);))
+    }
+}
+
+fn pattern(parts: &[Part]) -> TokenStream {
+    let (members, variables) = (parts.iter().map(|part| &part.member), parts.iter().map(|part| &part.variable));
+    quote!({ #(#members: #variables),* })
+}
+
+/// Returns the name of a sample, and the code that makes values of `path`: enough that each sample of each field is used.
+fn samples(name: String, path: &TokenStream, parts: &[Part]) -> (String, TokenStream) {
+    let named = parts.iter().filter_map(|part| match &part.member {
+        Member::Named(name) => Some(name.to_string()),
+        Member::Unnamed(_) => None,
+    });
+    let named: Vec<String> = named.collect();
+    let name = if named.is_empty() { name } else { format!("{name} {{ {} }}", named.join(", ")) };
+    let (members, kinds) = (parts.iter().map(|part| &part.member), parts.iter().map(|part| &part.kind));
+    let variables: Vec<&Ident> = parts.iter().map(|part| &part.variable).collect();
+    let code = quote!({
+        #(let #variables = <#kinds as __field::Sample>::samples();)*
+        let count = 1_usize #(.max(#variables.len()))*;
+        (0..count).map(|_at| #path { #(#members: #variables[_at % #variables.len()].clone()),* }).collect::<Vec<_>>()
+    });
+    (name, code)
+}
+
+/// Implements `Sample`, and registers one line of the layout for each of `lines`.
+fn sample_impl(name: &Ident, lines: Vec<(String, TokenStream)>, encode: &TokenStream) -> TokenStream {
+    let (names, values): (Vec<String>, Vec<TokenStream>) = lines.into_iter().unzip();
+    quote!(__field::in_own_tests! {
+        impl __field::Sample for #name {
+            fn samples() -> Vec<Self> {
+                [#(#values),*].concat()
+            }
+        }
+        #(inventory::submit!(__field::Layout { name: #names, check: || #encode(&#values) });)*
+    })
+}
+
+fn struct_field(name: &Ident, fields: &Fields) -> Result<TokenStream> {
+    let parts = Part::all(fields)?;
+    let (pattern, writes, reads) = (pattern(&parts), parts.iter().map(Part::write), parts.iter().map(Part::read));
+    let visits = parts.iter().map(|part| part.visit(name, &quote!(holder)));
+    let line = samples(name.to_string(), &quote!(#name), &parts);
+    let samples = sample_impl(name, vec![line], &quote!(__field::Layout::of_field));
+    Ok(quote! {
+        impl __field::Field for #name {
+            fn write(&self, encoder: &mut Encoder) {
+                let Self #pattern = self;
+                #(#writes)*
+            }
+
+            fn read(decoder: &mut Decoder<'_>) -> __field::Result<Self> {
+                Ok(Self { #(#reads)* })
+            }
+
+            #[allow(unused_variables)]
+            fn visit_texts(&self, holder: &'static str, visit: &mut dyn FnMut(&'static str, usize)) {
+                let Self #pattern = self;
+                #(#visits)*
+            }
+        }
+        #samples
+    })
+}
+
+enum Tag {
+    Number(u8),
+    Of(Ident),
+}
+
+fn tag(variant: &syn::Variant) -> Result<Tag> {
+    let tag = attribute(&variant.attrs, "tag").ok_or_else(|| Error::new_spanned(variant, "`#[tag(…)]` is missing"))?;
+    tag.parse_args_with(|input: ParseStream<'_>| match input.peek(LitInt) {
+        true => Ok(Tag::Number(input.parse::<LitInt>()?.base10_parse()?)),
+        false => value(input, "of").map(Tag::Of),
+    })
+}
+
+fn enum_field(name: &Ident, data: &syn::DataEnum) -> Result<TokenStream> {
+    let (mut tags, mut writes, mut reads, mut visits, mut lines) = (vec![], vec![], vec![], vec![], vec![]);
+    let (mut numbers, mut nested) = (Vec::new(), Vec::new());
+    for variant in &data.variants {
+        let (ident, parts) = (&variant.ident, Part::all(&variant.fields)?);
+        let pattern = pattern(&parts);
+        let (mut write, mut read): (Vec<_>, Vec<_>) = parts.iter().map(|part| (part.write(), part.read())).unzip();
+        let number = match tag(variant)? {
+            Tag::Number(number) if numbers.contains(&number) => {
+                return Err(Error::new_spanned(variant, "another variant has this number"));
+            }
+            Tag::Number(number) => {
+                numbers.push(number);
+                tags.push(quote!(Self::#ident { .. } => #number,));
+                reads.push(quote!(#number => Ok(Self::#ident { #(#read)* }),));
+                number.to_string()
+            }
+            Tag::Of(field) => {
+                let at = parts.iter().position(|part| part.member == Member::Named(field.clone()));
+                let at = at.ok_or_else(|| Error::new_spanned(&field, "the variant has no such field"))?;
+                let (variable, kind) = (&parts[at].variable, &parts[at].kind);
+                write[at] = quote!(__field::Variants::write_fields(#variable, encoder););
+                read[at] = quote!(#field: __field::Variants::read_fields(tag, decoder)?,);
+                tags.push(quote!(Self::#ident { #field, .. } => __field::Variants::tag(#field),));
+                let known = quote!(<#kind as __field::Variants>::TAGS);
+                reads.push(quote!(_ if #known.contains(&tag) => Ok(Self::#ident { #(#read)* }),));
+                nested.push(known);
+                format!("as {field}")
+            }
+        };
+        writes.push(quote!(Self::#ident #pattern => { #(#write)* }));
+        let unnamed = format!("{name}.{ident}");
+        let visit = parts.iter().map(|part| part.visit(ident, &quote!(#unnamed)));
+        visits.push(quote!(Self::#ident #pattern => { #(#visit)* }));
+        lines.push(samples(format!("{name} {number} {ident}"), &quote!(#name::#ident), &parts));
+    }
+    let samples = sample_impl(name, lines, &quote!(__field::Layout::of_field));
+    Ok(quote! {
+        #(assert!(__field::are_disjoint(<#name as __field::Variants>::TAGS, #nested), "two variants have one number");)*
+
+        #[allow(unused_variables)]
+        impl __field::Variants for #name {
+            const TAGS: &'static [u8] = &[#(#numbers),*];
+
+            fn tag(&self) -> u8 {
+                match self { #(#tags)* }
+            }
+
+            fn write_fields(&self, encoder: &mut Encoder) {
+                match self { #(#writes)* }
+            }
+
+            fn read_fields(tag: u8, decoder: &mut Decoder<'_>) -> __field::Result<Self> {
+                match tag {
+                    #(#reads)*
+                    _ => Err(__field::unknown_variant(stringify!(#name), tag)),
+                }
+            }
+        }
+
+        impl __field::Field for #name {
+            fn write(&self, encoder: &mut Encoder) {
+                encoder.u8(__field::Variants::tag(self));
+                __field::Variants::write_fields(self, encoder);
+            }
+
+            fn read(decoder: &mut Decoder<'_>) -> __field::Result<Self> {
+                __field::Variants::read_fields(decoder.u8()?, decoder)
+            }
+
+            #[allow(unused_variables)]
+            fn visit_texts(&self, _holder: &'static str, visit: &mut dyn FnMut(&'static str, usize)) {
+                match self { #(#visits)* }
+            }
+        }
+        #samples
+    })
+}
+
+/// The format level from which a field is written, and its value in older records.
+struct Since {
+    level: u8,
+    absent: Expr,
+}
+
+fn since(field: &syn::Field) -> Result<Option<Since>> {
+    let parse = |input: ParseStream<'_>| {
+        let level = value::<LitInt>(input, "level")?.base10_parse()?;
+        let absent = further_value(input, "absent")?.unwrap_or_else(|| syn::parse_quote!(Default::default()));
+        Ok(Since { level, absent })
+    };
+    attribute(&field.attrs, "since").map(|since| since.parse_args_with(parse)).transpose()
+}
+
+fn record(input: &DeriveInput) -> Result<TokenStream> {
+    let missing = || Error::new(Span::call_site(), "`#[record(\"name\")]` is missing");
+    let (title, oldest) =
+        attribute(&input.attrs, "record").ok_or_else(missing)?.parse_args_with(|input: ParseStream<'_>| {
+            let title: LitStr = input.parse()?;
+            let oldest =
+                further_value::<LitInt>(input, "version")?.map_or(Ok(1_u8), |version| version.base10_parse())?;
+            Ok((title, oldest))
+        })?;
+    let name = &input.ident;
+    let fields = if let Data::Struct(data) = &input.data { &data.fields } else { &Fields::Unit };
+    let added: Vec<Option<Since>> = fields.iter().map(since).collect::<Result<_>>()?;
+    let mut levels: Vec<u8> = added.iter().map(|since| since.as_ref().map_or(0, |since| since.level)).collect();
+    if !levels.is_sorted() {
+        return Err(Error::new_spanned(fields, "fields must be in the order of their levels"));
+    }
+    levels.dedup();
+    levels.retain(|level| *level > 0);
+    let version_at = |level: u8| oldest + levels.iter().filter(|from| **from <= level).count() as u8;
+    let (write, read, samples) = if levels.is_empty() {
+        let line = format!("{name} as record");
+        let check = quote!(|| __field::Layout::of_record(&<#name as __field::Sample>::samples()));
+        let samples =
+            quote!(__field::in_own_tests!(inventory::submit!(__field::Layout { name: #line, check: #check });););
+        (quote!(self.write(encoder);), quote!(__field::Field::read(decoder)), samples)
+    } else {
+        let parts = Part::all(fields)?;
+        let code = |(part, since): (&Part, &Option<Since>)| {
+            let (member, write) = (&part.member, part.write());
+            let Some(Since { level, absent }) = since else { return (write, part.read()) };
+            let from = version_at(*level);
+            let read = quote!(#member: if version < #from { #absent } else { __field::Field::read(decoder)? },);
+            (quote!(if encoder.level().0 >= #level { #write }), read)
+        };
+        let (writes, reads): (Vec<_>, Vec<_>) = parts.iter().zip(&added).map(code).unzip();
+        let line = samples(name.to_string(), &quote!(#name), &parts);
+        let (pattern, samples) = (pattern(&parts), sample_impl(name, vec![line], &quote!(__field::Layout::of_record)));
+        (quote!(let Self #pattern = self; #(#writes)*), quote!(Ok(Self { #(#reads)* })), samples)
+    };
+    let newest = version_at(u8::MAX);
+    Ok(quote! {
+        #[allow(unused_variables)]
+        impl __field::Record for #name {
+            const NAME: &'static str = #title;
+            const VERSION: u8 = #newest;
+            const OLDEST: u8 = #oldest;
+
+            fn version_at(level: __field::Level) -> u8 {
+                #oldest #(+ u8::from(level.0 >= #levels))*
+            }
+
+            fn encode_fields(&self, encoder: &mut Encoder) {
+                #write
+            }
+
+            fn decode_fields(version: u8, decoder: &mut Decoder<'_>) -> __field::Result<Self> {
+                #read
+            }
+        }
+        #samples
+    })
+}
+
+fn attribute<'a>(attributes: &'a [Attribute], name: &str) -> Option<&'a Attribute> {
+    attributes.iter().find(|attribute| attribute.path().is_ident(name))
+}
+
+/// Parses `name = VALUE`.
+fn value<T: syn::parse::Parse>(input: ParseStream<'_>, name: &str) -> Result<T> {
+    let given: Ident = input.parse()?;
+    if given != name {
+        return Err(Error::new_spanned(given, format!("expected `{name}`")));
+    }
+    input.parse::<Token![=]>()?;
+    input.parse()
+}
+
+/// Parses `, name = VALUE`, if more follows.
+fn further_value<T: syn::parse::Parse>(input: ParseStream<'_>, name: &str) -> Result<Option<T>> {
+    input.parse::<Option<Token![,]>>()?.map(|_| value(input, name)).transpose()
+}

@@ -1,0 +1,196 @@
+//! Accounts: a user's password, and the grants that let the user in without it (docs/accounts.md).
+//! Invariant: nothing stored here gives access by itself: only hashes are kept.
+
+pub(crate) mod apply;
+pub mod iam;
+pub mod query;
+
+use std::fmt;
+
+use bytes::Bytes;
+
+use crate::field::{Field, Record};
+use crate::id::{GrantId, UserId};
+
+// ---- records of the system group ----
+
+// The cluster, its users, their access keys, and the owners of bucket names.
+
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("cluster record")]
+pub struct ClusterRecord {
+    pub name: String,
+    pub created_ms: u64,
+    /// The last user number that was assigned.
+    pub last_user: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("user record")]
+pub struct UserRecord {
+    pub id: UserId,
+    pub name: String,
+    pub created_ms: u64,
+    pub enabled: bool,
+    /// May use the admin API.
+    pub admin: bool,
+    /// Maximum size of all buckets of the user, in bytes. `None` for no limit.
+    pub quota_bytes: Option<u64>,
+}
+
+#[derive(Clone, PartialEq, Field, Record)]
+#[record("access key record")]
+pub struct AccessKeyRecord {
+    pub access_key: String,
+    pub user: UserId,
+    pub created_ms: u64,
+    pub enabled: bool,
+    pub description: String,
+    /// The secret, sealed with the cluster's master key (`secret_box`).
+    pub sealed_secret: Bytes,
+}
+
+impl std::fmt::Debug for AccessKeyRecord {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("AccessKeyRecord")
+            .field("access_key", &self.access_key)
+            .field("user", &self.user)
+            .finish_non_exhaustive()
+    }
+}
+
+/// SHA-256 of a token's whole text. A token has 256 random bits, so a slow hash would add nothing.
+pub type TokenHash = [u8; 32];
+
+// Passwords, and grants that let users in without them.
+
+/// Stored in the system group, apart from the user's record, which is read for every request and should stay small.
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("password record")]
+pub struct PasswordRecord {
+    pub hash: PasswordHash,
+    pub changed_ms: u64,
+    /// Raised by every change of the password, which ends sign-ins that were made under another number.
+    pub sign_ins: u64,
+    /// The same for app passwords; raised when an operator sets the password.
+    pub app_passwords: u64,
+}
+
+/// Argon2id with its salt and parameters, as a PHC string.
+#[derive(Clone, PartialEq, Field)]
+pub struct PasswordHash {
+    pub phc: String,
+}
+
+impl fmt::Debug for PasswordHash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("PasswordHash(…)")
+    }
+}
+
+/// Lets its owner in without a password, until it expires or is revoked.
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("grant record")]
+pub struct GrantRecord {
+    pub grant: GrantId,
+    pub kind: GrantKind,
+    /// Tells its owner which grant this is: the name of an app password, the device of a sign-in.
+    pub name: String,
+    /// The OAuth client that it was made for; empty for first-party clients.
+    pub client: String,
+    pub created_ms: u64,
+    /// The time of its last use, to within an hour.
+    pub used_ms: u64,
+    /// `None`: valid until it is revoked.
+    pub expires_ms: Option<u64>,
+    /// The number in the password record (`sign_ins` or `app_passwords`) under which it is valid.
+    pub under: u64,
+    /// Hash of the refresh token, the code, the cookie or the app password.
+    pub token: TokenHash,
+    /// Hash of the part that all refresh tokens of the grant, and the code before them, have in common. Whoever does
+    /// not know it never had one of them.
+    pub lineage: TokenHash,
+    /// The previous refresh token, accepted for a moment more, because the answer with the new one may have been lost.
+    pub replaced: Option<ReplacedToken>,
+    /// The access tokens that were issued for it, the oldest first.
+    pub access: Vec<AccessToken>,
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub enum GrantKind {
+    /// A refresh token, and the access tokens issued for it.
+    #[tag(0)]
+    SignIn {
+        /// Each use of the refresh token replaces it.
+        rotates: bool,
+    },
+    /// The cookie of a browser.
+    #[tag(1)]
+    Console,
+    #[tag(2)]
+    AppPassword,
+    /// Can be exchanged for a sign-in, once.
+    #[tag(3)]
+    Code(CodeTerms),
+}
+
+/// What the client must present with a code (RFC 7636), and which sign-in it gets.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct CodeTerms {
+    /// SHA-256 of the code verifier.
+    pub challenge: [u8; 32],
+    /// `None`: the code was shown to the user.
+    pub redirect_uri: Option<String>,
+    /// The client asked for a refresh token.
+    pub offline: bool,
+    pub rotates: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct ReplacedToken {
+    pub token: TokenHash,
+    pub until_ms: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct AccessToken {
+    pub token: TokenHash,
+    pub expires_ms: u64,
+}
+
+/// Ends every sign-in of the user.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct SetPassword {
+    pub user: UserId,
+    pub hash: PasswordHash,
+    /// Ends the user's app passwords, too.
+    pub ends_app_passwords: bool,
+    /// Refused unless the current record has this number of `sign_ins`: the old password was checked against it.
+    pub expected: Option<u64>,
+}
+
+/// Exchanges a refresh token or a code for an access token. If the presented one was replaced before, two parties have
+/// used it, and the grant ends.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct RenewGrant {
+    pub grant: GrantId,
+    pub presented: TokenHash,
+    /// The lineage of the presented token. If it is not the grant's, the token was made up, and the grant stays.
+    pub lineage: TokenHash,
+    /// The new refresh token; `None`: the presented one stays valid.
+    pub token: Option<TokenHash>,
+    pub access: AccessToken,
+    pub expires_ms: u64,
+}
+
+/// Records that a grant was used. `None` leaves a value as it is.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct TouchGrant {
+    pub grant: GrantId,
+    pub expires_ms: Option<u64>,
+    /// Lets the grant outlive the change of the password that its owner made with it.
+    pub under: Option<u64>,
+}
+
+#[cfg(test)]
+pub(crate) mod account_test;

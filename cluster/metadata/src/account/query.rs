@@ -1,0 +1,98 @@
+//! Users, access keys, passwords and grants.
+
+use std::ops::ControlFlow;
+
+use onggi_storage_engine::format::Record;
+
+use crate::account::{AccessKeyRecord, ClusterRecord, GrantRecord, PasswordRecord, UserRecord, iam};
+use crate::error::Result;
+use crate::id::{GrantId, OwnerKey, UserId};
+use crate::key::{self, Key, OwnerSpace, SystemKey, SystemSpace};
+use crate::view::{MetadataView, record};
+
+// Users and access keys, read from the system group.
+
+/// `None`: the cluster was never initialized.
+pub fn cluster(view: &dyn MetadataView) -> Result<Option<ClusterRecord>> {
+    record(view, &SystemSpace.cluster())
+}
+
+pub fn user(view: &dyn MetadataView, user: UserId) -> Result<Option<UserRecord>> {
+    record(view, &SystemSpace.user(user))
+}
+
+pub fn user_by_name(view: &dyn MetadataView, name: &str) -> Result<Option<UserRecord>> {
+    match record::<UserId>(view, &SystemSpace.user_name(name))? {
+        Some(found) => user(view, found),
+        None => Ok(None),
+    }
+}
+
+/// All users, by number.
+pub fn users(view: &dyn MetadataView) -> Result<Vec<UserRecord>> {
+    let mut users = Vec::new();
+    view.scan(SystemSpace.users().bounds(), &mut |_, value| {
+        users.push(UserRecord::from_bytes(value));
+        ControlFlow::Continue(())
+    })?;
+    Ok(users.into_iter().collect::<Result<_, _>>()?)
+}
+
+pub fn access_key(view: &dyn MetadataView, access_key: &str) -> Result<Option<AccessKeyRecord>> {
+    record(view, &SystemSpace.access_key(access_key))
+}
+
+/// Returns whether some key, with all rights or a limited one, has this text.
+pub(crate) fn is_key_taken(view: &dyn MetadataView, text: &str) -> Result<bool> {
+    Ok(access_key(view, text)?.is_some() || iam::limited_key(view, text)?.is_some())
+}
+
+/// The access keys of a user that have all rights, by their text.
+pub fn access_keys(view: &dyn MetadataView, user: UserId) -> Result<Vec<AccessKeyRecord>> {
+    let mut names = Vec::new();
+    view.scan(SystemSpace.user_keys(user).bounds(), &mut |key, _| {
+        names.push(key::parse(key));
+        ControlFlow::Continue(())
+    })?;
+    let mut keys = Vec::with_capacity(names.len());
+    for name in names {
+        match name? {
+            Key::System(SystemKey::UserKey { access_key: name, .. }) => keys.extend(access_key(view, &name)?),
+            other => return Err(key::out_of_place(&other)),
+        }
+    }
+    Ok(keys)
+}
+
+/// The first `limit` names of buckets that a user owns, the drive's and reserved ones included.
+pub fn bucket_names_of(view: &dyn MetadataView, user: UserId, limit: usize) -> Result<Vec<String>> {
+    crate::replication::query::rows(view, &SystemSpace.user_buckets(user), limit, |key, _| match key {
+        Key::System(SystemKey::UserBucket { name, .. }) => Ok(name),
+        other => Err(key::out_of_place(&other)),
+    })
+}
+
+pub(crate) fn owns_bucket_name(view: &dyn MetadataView, user: UserId) -> Result<bool> {
+    Ok(!bucket_names_of(view, user, 1)?.is_empty())
+}
+
+// Passwords, read from the system group, and grants, read from their owner's group.
+
+/// `None`: no password was set, so the user cannot sign in.
+pub fn password(view: &dyn MetadataView, user: UserId) -> Result<Option<PasswordRecord>> {
+    record(view, &SystemSpace.password(user))
+}
+
+pub fn grant(view: &dyn MetadataView, owner: OwnerKey, grant: GrantId) -> Result<Option<GrantRecord>> {
+    record(view, &OwnerSpace(owner).grant(grant))
+}
+
+/// All grants of the owner, expired ones included; a few hundred at most.
+pub fn grants(view: &dyn MetadataView, owner: OwnerKey) -> Result<Vec<GrantRecord>> {
+    let mut grants = Vec::new();
+    view.scan(OwnerSpace(owner).grants().bounds(), &mut |_, value| {
+        grants.push(GrantRecord::from_bytes(value));
+        ControlFlow::Continue(())
+    })?;
+    Ok(grants.into_iter().collect::<Result<_, _>>()?)
+}

@@ -1,0 +1,393 @@
+//! Apply: decides commands. It is pure: the same state and command give the same writes and outcome on every node.
+//! Owns: every rule that concurrent requests could break: conditions, versions, quotas, counters, reference counts.
+//! Does not own: authorization (services), storing the writes (`raft::state_machine`).
+//! Invariant: a refused command changes no record. Time and random numbers come from the command alone.
+
+use bytes::Bytes;
+
+use crate::apply::request_ring::DecisionsRecord;
+use crate::bucket::{self, Versioning};
+use crate::command::{Change, Command};
+use crate::error::{Error, Result};
+use crate::id::{BlobId, GroupId, OwnerKey};
+use crate::key::SystemSpace;
+use crate::membership::groups::VoterSets;
+use crate::notification::{self, EventKind};
+use crate::object::VersionOptions;
+use crate::object::lock::Locked;
+use crate::object::rename::Rename;
+use crate::outcome::{Outcome, Refusal};
+use crate::owner_change::OwnerChange;
+use crate::system_change::SystemChange;
+use crate::tree::apply::{Begin, member};
+use crate::upload::apply::{At, NewUpload};
+use crate::view::MetadataView;
+use crate::{account, acl, lifecycle, membership, object, region, replication, tree, upload, volume};
+
+mod applier;
+mod draft;
+pub mod request_ring;
+
+pub use crate::upload::complete::OBJECT_BYTES_MAX;
+pub use applier::{Applied, Applier};
+pub(crate) use draft::Draft;
+
+/// A write that results from a command. All writes of a command are stored in one batch with the applied position of
+/// its log entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Write {
+    Put {
+        key: Vec<u8>,
+        value: Bytes,
+    },
+    Delete {
+        key: Vec<u8>,
+    },
+    PutInline {
+        blob: BlobId,
+        payload: Bytes,
+    },
+    DeleteInline {
+        blob: BlobId,
+    },
+    /// The blob got its first reference: every replica must have its chunks.
+    NameBlob {
+        blob: BlobId,
+        bytes: u64,
+        chunk_bytes: u32,
+    },
+    /// The blob lost its last reference: its chunks are freed after the grace period.
+    FreeBlob {
+        blob: BlobId,
+    },
+    /// Creates a group. Its metadata records are among the other writes, but only `raft` knows how its log begins.
+    FoundGroup {
+        group: GroupId,
+    },
+}
+
+/// Result of a command: what to write, the outcome, and the group's clock afterwards.
+pub(super) struct Decided {
+    pub(super) writes: Vec<Write>,
+    pub(super) outcome: Outcome,
+    pub(super) clock: u64,
+}
+
+/// Decides one command. `decisions` is the group's state after the commands before it.
+pub(super) fn apply(
+    view: &dyn MetadataView,
+    decisions: &DecisionsRecord,
+    voters: &VoterSets,
+    command: &Command,
+) -> Result<Decided> {
+    let mut draft = Draft::new(view, decisions, voters, command);
+    let decision = match &command.change {
+        Change::System(change) => system_change(&mut draft, change),
+        Change::Owner { owner, change } => owner_change(&mut draft, *owner, change),
+        // The applier decides changes of its own group, so this one is meant for another group.
+        Change::Group { .. } => Err(Refusal::NoSuchGroup.into()),
+    };
+    match decision {
+        Ok(outcome) => {
+            let (writes, clock) = draft.finish();
+            Ok(Decided { writes, outcome, clock })
+        }
+        Err(Stop::Refused(refusal)) => {
+            Ok(Decided { writes: Vec::new(), outcome: Outcome::Refused(refusal), clock: decisions.clock })
+        }
+        Err(Stop::Failed(error)) => Err(error),
+    }
+}
+
+fn system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decision<Outcome> {
+    let outcome = decide_system_change(draft, change)?;
+    if region::accounts::concerns_accounts(change) {
+        region::accounts::raise_revision(draft)?;
+    }
+    Ok(outcome)
+}
+
+fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decision<Outcome> {
+    match change {
+        SystemChange::InitializeCluster { cluster_name, root_key } => {
+            account::apply::initialize_cluster(draft, cluster_name, root_key)
+        }
+        SystemChange::CreateUser { name, admin, quota_bytes } => {
+            account::apply::create_user(draft, name, *admin, *quota_bytes)
+        }
+        SystemChange::UpdateUser { user, enabled, quota_bytes } => {
+            account::apply::update_user(draft, *user, *enabled, *quota_bytes)
+        }
+        SystemChange::DeleteUser { user } => account::apply::delete_user(draft, *user),
+        SystemChange::CreateAccessKey { key } => account::apply::create_access_key(draft, key),
+        SystemChange::UpdateAccessKey { access_key, enabled } => {
+            account::apply::update_access_key(draft, access_key, *enabled)
+        }
+        SystemChange::DeleteAccessKey { access_key } => account::apply::delete_access_key(draft, access_key),
+        SystemChange::ChangeIamUser { account, name, change } => {
+            account::iam::change_iam_user(draft, *account, name, change)
+        }
+        SystemChange::CreateLimitedKey { key } => account::iam::create_limited_key(draft, key),
+        SystemChange::ReserveBucketName { name, owner, location, object_lock } => {
+            bucket::name::reserve(draft, name, *owner, location, *object_lock)
+        }
+        SystemChange::ConfirmBucketName { name, reservation } => bucket::name::confirm(draft, name, *reservation),
+        SystemChange::ReleaseBucketName { name, reservation } => bucket::name::release(draft, name, *reservation),
+        SystemChange::SetPartitionMap { map } => membership::groups::set_partition_map(draft, map),
+        SystemChange::RegisterFounder { founder } => membership::apply::register_founder(draft, founder),
+        SystemChange::SetAuthority { authority } => membership::apply::set_authority(draft, authority),
+        SystemChange::CreateJoinToken { token, expires_ms, zone } => {
+            membership::apply::create_token(draft, *token, *expires_ms, zone.as_ref())
+        }
+        SystemChange::RevokeJoinToken { token } => membership::apply::revoke_token(draft, *token),
+        SystemChange::AdmitNode { token, node } => membership::apply::admit_node(draft, *token, node),
+        SystemChange::UpdateNode { node, update } => membership::apply::update_node(draft, *node, update),
+        SystemChange::AdmitDisk { beside, node } => membership::apply::admit_disk(draft, *beside, node),
+        SystemChange::UpdateHost { host, update } => membership::apply::update_host(draft, *host, update),
+        SystemChange::ReportLevel { node, newest } => membership::apply::report_level(draft, *node, *newest),
+        SystemChange::SetGroup { record, expected_step } => {
+            membership::groups::set_group(draft, record, *expected_step)
+        }
+        SystemChange::BeginSplit { parent, boundary, epoch } => {
+            membership::groups::begin_split(draft, *parent, *boundary, *epoch)
+        }
+        SystemChange::FinishSplit { child, voters, floor } => {
+            membership::groups::finish_split(draft, *child, voters, *floor)
+        }
+        SystemChange::CreateVolumes { last, data_shards, seats } => volume::create(draft, *last, *data_shards, seats),
+        SystemChange::DetachBytes { group, owners, parts } => volume::detach(draft, *group, *owners, *parts),
+        SystemChange::SetVolumeTarget { volume, target, expected_step } => {
+            volume::set_target(draft, *volume, target, *expected_step)
+        }
+        SystemChange::TakeSeat { volume, node, expected_step } => {
+            volume::take_seat(draft, *volume, *node, *expected_step)
+        }
+        SystemChange::SetPassword(change) => account::apply::set_password(draft, change),
+        SystemChange::MarkReplicated { user, bucket } => {
+            draft.put_mark(SystemSpace.replicated_bucket(*user, *bucket));
+            Ok(Outcome::Done)
+        }
+        SystemChange::UnmarkReplicated { user, bucket } => {
+            draft.delete(SystemSpace.replicated_bucket(*user, *bucket));
+            Ok(Outcome::Done)
+        }
+        SystemChange::MarkLifecycle { user, bucket, has_changed } => {
+            lifecycle::apply::mark(draft, *user, *bucket, *has_changed)
+        }
+        SystemChange::UnmarkLifecycle { user, bucket } => {
+            draft.delete(SystemSpace.lifecycle_bucket(*user, *bucket));
+            Ok(Outcome::Done)
+        }
+        SystemChange::SetNotificationTarget { target } => {
+            draft.put(SystemSpace.notification_target(&target.name), target);
+            Ok(Outcome::Done)
+        }
+        SystemChange::RemoveNotificationTarget { name } => notification::apply::remove_target(draft, name),
+        SystemChange::MarkNotified { user } => {
+            draft.put_mark(SystemSpace.notified_user(*user));
+            Ok(Outcome::Done)
+        }
+        SystemChange::MarkDropped { user, bucket } => {
+            draft.put_mark(SystemSpace.dropped_bucket(*user, *bucket));
+            Ok(Outcome::Done)
+        }
+        SystemChange::UnmarkDropped { user, bucket } => {
+            draft.delete(SystemSpace.dropped_bucket(*user, *bucket));
+            Ok(Outcome::Done)
+        }
+        SystemChange::CreateRegionToken { token, expires_ms } => {
+            region::apply::create_token(draft, *token, *expires_ms)
+        }
+        SystemChange::AdmitRegion { token, region } => region::apply::admit(draft, *token, region),
+        SystemChange::AddRegion { region } => region::apply::add(draft, region),
+        SystemChange::UpdateRegion { name, update } => region::apply::update(draft, name, update),
+        SystemChange::RemoveRegion { name } => region::apply::remove(draft, name),
+        SystemChange::AgreeAccounts { region, sends, takes } => region::accounts::agree(draft, region, *sends, *takes),
+        SystemChange::ReportAccounts { region, agreement, report } => {
+            region::accounts::report(draft, region, *agreement, report)
+        }
+        SystemChange::HearAccounts { from } => region::accounts::hear(draft, *from),
+        SystemChange::MirrorUser(change) => region::accounts::mirror_user(draft, change),
+        SystemChange::ForgetUser { from, number } => region::accounts::forget_user(draft, *from, *number),
+    }
+}
+
+fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) -> Decision<Outcome> {
+    match change {
+        OwnerChange::CreateBucket { name, location } => {
+            bucket::apply::create(draft, owner, name, location, Versioning::Never)
+        }
+        OwnerChange::CreateLockedBucket { name, location } => {
+            bucket::apply::create_locked(draft, owner, name, location)
+        }
+        OwnerChange::DeleteBucket { bucket } => bucket::apply::delete(draft, owner, *bucket),
+        OwnerChange::DropBucket { bucket } => bucket::removal::drop_bucket(draft, owner, *bucket),
+        OwnerChange::ClearBucket(clear) => bucket::removal::clear(draft, owner, clear),
+        OwnerChange::SetBucketSetting { bucket, setting } => setting.apply(draft, owner, *bucket),
+        OwnerChange::ChangeBucketTags { bucket, set, remove } => {
+            bucket::apply::change_tags(draft, owner, *bucket, set, remove)
+        }
+        OwnerChange::PutObject(put) => {
+            object::apply::put_object(draft, owner, EventKind::Put, put, &VersionOptions::default())
+        }
+        OwnerChange::CopyObject(copy) => object::apply::copy_object(draft, owner, copy, &VersionOptions::default()),
+        OwnerChange::PutObjectWith { options, event, put } => {
+            object::apply::put_object(draft, owner, *event, put, options)
+        }
+        OwnerChange::CopyObjectWith { options, copy } => object::apply::copy_object(draft, owner, copy, options),
+        OwnerChange::SetObjectAcl { bucket, key, version, acl } => {
+            acl::set_object_acl(draft, owner, *bucket, key, *version, acl.as_ref())
+        }
+        OwnerChange::RenameObject { bucket, source, target, source_condition, target_condition, random } => {
+            let rename = Rename { source, target, source_condition, target_condition, random: *random };
+            object::rename::rename_object(draft, owner, *bucket, &rename)
+        }
+        OwnerChange::RenameObjectOnce { token, bucket, source, target, source_condition, target_condition, random } => {
+            let rename = Rename { source, target, source_condition, target_condition, random: *random };
+            object::rename::rename_once(draft, owner, *bucket, token, &rename)
+        }
+        OwnerChange::DeleteObjects { bucket, deletes, bypass_governance } => {
+            object::apply::delete_objects(draft, owner, *bucket, deletes, *bypass_governance)
+        }
+        OwnerChange::SetObjectTags { bucket, key, version, tags } => {
+            object::apply::set_object_tags(draft, owner, *bucket, key, *version, tags)
+        }
+        OwnerChange::SetRetention { bucket, key, version, retention, bypass_governance } => {
+            let at = Locked { bucket: *bucket, key, version: *version };
+            object::lock::set_retention(draft, owner, &at, *retention, *bypass_governance)
+        }
+        OwnerChange::SetLegalHold { bucket, key, version, is_on } => {
+            let at = Locked { bucket: *bucket, key, version: *version };
+            object::lock::set_legal_hold(draft, owner, &at, *is_on)
+        }
+        OwnerChange::CreateUpload { bucket, upload, key, headers, tags, checksum, lock } => {
+            let (upload, checksum, lock) = (*upload, *checksum, *lock);
+            let new = NewUpload {
+                upload,
+                key,
+                headers,
+                tags,
+                checksum,
+                lock,
+                initiator: None,
+                options: VersionOptions::default(),
+                is_encrypted: false,
+            };
+            upload::apply::create_upload(draft, owner, *bucket, &new)
+        }
+        OwnerChange::CreateUploadBy { initiator, bucket, upload, key, headers, tags, checksum, lock } => {
+            let (upload, checksum, lock) = (*upload, *checksum, *lock);
+            let initiator = Some(*initiator);
+            let new = NewUpload {
+                upload,
+                key,
+                headers,
+                tags,
+                checksum,
+                lock,
+                initiator,
+                options: VersionOptions::default(),
+                is_encrypted: false,
+            };
+            upload::apply::create_upload(draft, owner, *bucket, &new)
+        }
+        OwnerChange::CreateUploadWith {
+            options,
+            is_encrypted,
+            initiator,
+            bucket,
+            upload,
+            key,
+            headers,
+            tags,
+            checksum,
+            lock,
+        } => {
+            let (upload, checksum, lock, initiator) = (*upload, *checksum, *lock, *initiator);
+            let new = NewUpload {
+                upload,
+                key,
+                headers,
+                tags,
+                checksum,
+                lock,
+                initiator,
+                options: options.clone(),
+                is_encrypted: *is_encrypted,
+            };
+            upload::apply::create_upload(draft, owner, *bucket, &new)
+        }
+        OwnerChange::PutPart { bucket, key, upload, part, quota_bytes } => {
+            upload::apply::put_part(draft, owner, *bucket, At { key, upload: *upload }, part, *quota_bytes)
+        }
+        OwnerChange::CompleteUpload(complete) => upload::complete::complete_upload(draft, owner, complete),
+        OwnerChange::AbortUpload { bucket, key, upload } => {
+            upload::apply::abort_upload(draft, owner, *bucket, At { key, upload: *upload })
+        }
+        OwnerChange::CreateTree { name } => tree::apply::create(draft, owner, name),
+        OwnerChange::Tree { bucket, author, quota_bytes, change } => {
+            let (quota_bytes, begin) = (*quota_bytes, Begin::Root);
+            let change = crate::tree::apply::Change { bucket: *bucket, author, quota_bytes, begin, change };
+            tree::apply::change(draft, owner, &change)
+        }
+        OwnerChange::TreeBelow { below, bucket, author, quota_bytes, change } => {
+            let (quota_bytes, begin) = (*quota_bytes, Begin::Below(below));
+            tree::apply::change(
+                draft,
+                owner,
+                &crate::tree::apply::Change { bucket: *bucket, author, quota_bytes, begin, change },
+            )
+        }
+        OwnerChange::TreeShared { folder, bucket, author, quota_bytes, change } => {
+            let change = crate::tree::apply::Change {
+                bucket: *bucket,
+                author,
+                quota_bytes: *quota_bytes,
+                begin: Begin::Shared(*folder),
+                change,
+            };
+            tree::apply::change(draft, owner, &change)
+        }
+        OwnerChange::NoteShared { by, folder } => member::note_shared(draft, owner, *by, *folder),
+        OwnerChange::ForgetShared { by, folder, noted_ms } => {
+            member::forget_shared(draft, owner, *by, *folder, *noted_ms)
+        }
+        OwnerChange::CreateGrant { grant } => account::apply::create_grant(draft, owner, grant),
+        OwnerChange::RenewGrant(change) => account::apply::renew_grant(draft, owner, change),
+        OwnerChange::TouchGrant(change) => account::apply::touch_grant(draft, owner, change),
+        OwnerChange::RevokeGrant { grant } => account::apply::revoke_grant(draft, owner, *grant),
+        OwnerChange::SetReplication(set) => replication::apply::set_rules(draft, owner, set),
+        OwnerChange::PutReplica(put) => replication::apply::put_replica(draft, owner, put),
+        OwnerChange::SetReplicaTags(set) => replication::apply::set_replica_tags(draft, owner, set),
+        OwnerChange::SettleOutbox(settle) => replication::apply::settle(draft, owner, settle),
+        OwnerChange::RefillOutbox { bucket, refill } => replication::apply::refill(draft, owner, *bucket, refill),
+        OwnerChange::MirrorBucket(change) => region::accounts::mirror_bucket(draft, owner, change),
+        OwnerChange::SetLifecycle(set) => lifecycle::apply::set_rules(draft, owner, set),
+        OwnerChange::ExpireVersions(expire) => lifecycle::apply::expire_versions(draft, owner, expire),
+        OwnerChange::SetNotifications(set) => notification::apply::set_rules(draft, owner, set),
+        OwnerChange::SettleEvents(settle) => notification::apply::settle(draft, owner, settle),
+        OwnerChange::PutObjectAs { event, put } => {
+            object::apply::put_object(draft, owner, *event, put, &VersionOptions::default())
+        }
+    }
+}
+
+/// Why a decision ends early: the command is refused, or the state cannot be read.
+pub(crate) enum Stop {
+    Refused(Refusal),
+    Failed(Error),
+}
+
+pub(crate) type Decision<T> = std::result::Result<T, Stop>;
+
+impl From<Refusal> for Stop {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Self {
+        Self::Failed(error)
+    }
+}

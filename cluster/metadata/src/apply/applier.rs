@@ -1,0 +1,101 @@
+//! Applier: applies the commands of one group in order, each exactly once.
+//! Owns: the group's clock, format level, remembered requests and range, which are in the group's own records.
+//! Invariant: equal logs give equal records, the group's own ones included.
+
+use onggi_storage_engine::format::{Level, Record};
+
+use super::request_ring::RequestRing;
+use super::{Decided, Write};
+use crate::apply::request_ring::DecisionsRecord;
+use crate::command::{Change, Command, GroupChange};
+use crate::error::Result;
+use crate::id::GroupId;
+use crate::key::GroupSpace;
+use crate::membership::groups::VoterSets;
+use crate::membership::{self, RangeRecord};
+use crate::outcome::{Outcome, Refusal};
+use crate::view::{MetadataView, record};
+
+pub struct Applier {
+    space: GroupSpace,
+    ring: RequestRing,
+    /// `None`: the group was never split and takes every owner.
+    range: Option<RangeRecord>,
+}
+
+/// The writes of a command, and the answer to give once they are stored.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Applied {
+    pub writes: Vec<Write>,
+    pub outcome: Outcome,
+}
+
+impl Applier {
+    /// Reads the remembered requests. Open the applier again after the records were replaced (a snapshot was
+    /// installed), or if writes that it returned were not stored.
+    pub fn open(view: &dyn MetadataView, group: GroupId) -> Result<Self> {
+        let space = GroupSpace(group);
+        Ok(Self { space, ring: RequestRing::open(view, space)?, range: record(view, &space.range())? })
+    }
+
+    /// `None`: the group was never split.
+    pub fn range(&self) -> Option<RangeRecord> {
+        self.range
+    }
+
+    /// `view` includes the writes of all earlier commands. `voters` are those at the command's place in the log;
+    /// `level` is the format level at which it was proposed.
+    pub fn apply(
+        &mut self,
+        view: &dyn MetadataView,
+        voters: &VoterSets,
+        level: Level,
+        command: &Command,
+    ) -> Result<Applied> {
+        if self.is_elsewhere(&command.change) {
+            // Neither remember nor answer the request: the group that decides for this owner remembers requests itself,
+            // and knows which ones it has forgotten.
+            return Ok(Applied { writes: Vec::new(), outcome: Outcome::Refused(Refusal::OwnerElsewhere) });
+        }
+        let mut decisions: DecisionsRecord = record(view, &self.space.decisions())?.unwrap_or_default();
+        if let Some(outcome) = self.ring.answer(view, command, &decisions)? {
+            return Ok(Applied { writes: Vec::new(), outcome });
+        }
+        // A proposer that is behind must not bring back older forms, which lack fields that stored records may have.
+        decisions.level = decisions.level.max(level);
+        let decided = match &command.change {
+            Change::Group { group, change } if *group == self.space.0 => self.group_change(view, &decisions, change)?,
+            _ => super::apply(view, &decisions, voters, command)?,
+        };
+        decisions.clock = decided.clock;
+        let (place, remembered) = self.ring.remember(view, command, &decided.outcome, &mut decisions)?;
+        let mut writes = decided.writes;
+        writes.push(Write::Put { key: place, value: remembered.to_bytes_at(decisions.level) });
+        writes.push(Write::Put { key: self.space.decisions(), value: decisions.to_bytes_at(decisions.level) });
+        Ok(Applied { writes, outcome: decided.outcome })
+    }
+
+    fn is_elsewhere(&self, change: &Change) -> bool {
+        match (change, self.range) {
+            (Change::Owner { owner, .. }, Some(range)) => !range.contains(*owner),
+            _ => false,
+        }
+    }
+
+    fn group_change(
+        &mut self,
+        view: &dyn MetadataView,
+        decisions: &DecisionsRecord,
+        change: &GroupChange,
+    ) -> Result<Decided> {
+        let GroupChange::Split(split) = change;
+        let clock = decisions.clock;
+        Ok(match membership::groups::divide(view, self.space, self.range, decisions, split)? {
+            Ok(divided) => {
+                self.range = Some(divided.range);
+                Decided { writes: divided.writes, outcome: Outcome::Done, clock }
+            }
+            Err(refusal) => Decided { writes: Vec::new(), outcome: Outcome::Refused(refusal), clock },
+        })
+    }
+}

@@ -1,0 +1,111 @@
+//! Draft: the changes that one command makes if it is not refused.
+//! Owns: the command's view of its own changes, the clock, the effects on payloads.
+
+use onggi_storage_engine::format::{Level, Record};
+
+use super::Write;
+use crate::apply::request_ring::DecisionsRecord;
+use crate::command::Command;
+use crate::error::Result;
+use crate::id::{BlobId, RequestId, VersionId};
+use crate::membership::groups::VoterSets;
+use crate::view::{MetadataView, Overlay, record};
+
+pub(crate) struct Draft<'a> {
+    records: Overlay<'a>,
+    payloads: Vec<Write>,
+    clock: u64,
+    /// Format level of the group at the command's place in the log. Rules of `apply` that changed after a release
+    /// depend on it, as forms do (docs/internals/data-layout.md).
+    pub(crate) level: Level,
+    pub(crate) time_ms: u64,
+    pub(crate) request: RequestId,
+    /// Voters of the group at the command's place in the log.
+    pub(crate) voters: &'a VoterSets,
+}
+
+impl<'a> Draft<'a> {
+    pub(crate) fn new(
+        view: &'a dyn MetadataView,
+        decisions: &DecisionsRecord,
+        voters: &'a VoterSets,
+        command: &Command,
+    ) -> Self {
+        Self {
+            records: Overlay::new(view),
+            payloads: Vec::new(),
+            clock: decisions.clock,
+            level: decisions.level,
+            time_ms: command.time_ms,
+            request: command.request,
+            voters,
+        }
+    }
+
+    /// The state including this command's changes so far.
+    pub(crate) fn view(&self) -> &dyn MetadataView {
+        &self.records
+    }
+
+    pub(crate) fn get<R: Record>(&self, key: &[u8]) -> Result<Option<R>> {
+        record(&self.records, key)
+    }
+
+    pub(crate) fn exists(&self, key: &[u8]) -> Result<bool> {
+        Ok(self.records.get(key)?.is_some())
+    }
+
+    pub(crate) fn put<R: Record>(&mut self, key: Vec<u8>, record: &R) {
+        self.records.put(key, record.to_bytes_at(self.level));
+    }
+
+    /// Writes an index entry: all information is in the key.
+    pub(crate) fn put_mark(&mut self, key: Vec<u8>) {
+        self.records.put(key, bytes::Bytes::new());
+    }
+
+    pub(crate) fn delete(&mut self, key: Vec<u8>) {
+        self.records.delete(key);
+    }
+
+    pub(crate) fn put_inline(&mut self, blob: BlobId, payload: bytes::Bytes) {
+        self.payloads.push(Write::PutInline { blob, payload });
+    }
+
+    pub(crate) fn delete_inline(&mut self, blob: BlobId) {
+        self.payloads.push(Write::DeleteInline { blob });
+    }
+
+    pub(crate) fn name_blob(&mut self, blob: BlobId, bytes: u64, chunk_bytes: u32) {
+        self.payloads.push(Write::NameBlob { blob, bytes, chunk_bytes });
+    }
+
+    pub(crate) fn free_blob(&mut self, blob: BlobId) {
+        self.payloads.push(Write::FreeBlob { blob });
+    }
+
+    /// Greater than all earlier versions of this group, whatever the proposers' clocks say.
+    pub(crate) fn next_version(&mut self, random: u64) -> VersionId {
+        VersionId::new(self.next_clock(), random)
+    }
+
+    /// Never returns the same value twice.
+    pub(crate) fn next_clock(&mut self) -> u64 {
+        // 48 bits of milliseconds, and 16 bits to count within one of them.
+        self.clock = (self.time_ms << 16).max(self.clock + 1);
+        self.clock
+    }
+
+    /// Raises the clock to one from another region, so that later writes here are above what was written there.
+    pub(crate) fn has_seen(&mut self, clock: u64) {
+        self.clock = self.clock.max(clock);
+    }
+
+    pub(crate) fn finish(self) -> (Vec<Write>, u64) {
+        let records = self.records.into_changes().map(|(key, value)| match value {
+            Some(value) => Write::Put { key, value },
+            None => Write::Delete { key },
+        });
+        (records.chain(self.payloads).collect(), self.clock)
+    }
+}

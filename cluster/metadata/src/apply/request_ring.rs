@@ -1,0 +1,107 @@
+//! Request ring: the last requests that a group decided, so that a retry is answered and not applied again.
+//! Owns: which slot a request takes, and whether a retry may have been forgotten (docs/internals/consensus.md,
+//! "Changes").
+//! Invariant: the index holds exactly the requests in the group's slots.
+
+use std::collections::HashMap;
+use std::ops::ControlFlow;
+
+use onggi_storage_engine::format::Level;
+
+use crate::command::Command;
+use crate::error::Result;
+use crate::field::{Field, Record};
+use crate::id::RequestId;
+use crate::key::{self, GroupKey, GroupSpace, Key};
+use crate::outcome::{Outcome, Refusal};
+use crate::view::{self, MetadataView};
+
+// ---- records that a group keeps about itself ----
+
+/// State on which the next decision depends, besides the other records.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Record)]
+#[record("decisions record")]
+pub struct DecisionsRecord {
+    /// Hybrid logical clock: the last value that was assigned.
+    pub clock: u64,
+    /// Number of requests remembered so far. The next one takes slot `requests % slots`.
+    pub requests: u64,
+    /// The latest time of a request that the ring has forgotten.
+    pub forgotten_ms: u64,
+    /// The highest format level at which a command of this group was proposed. The group writes everything at this
+    /// level.
+    #[since(level = 2, absent = Level::FIRST)]
+    pub level: Level,
+}
+
+/// A decided request, in its slot of the ring.
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("request record")]
+pub struct RequestRecord {
+    pub request: RequestId,
+    pub time_ms: u64,
+    pub outcome: Outcome,
+}
+
+/// How many requests a group remembers. A retry follows its first attempt after one election at most (seconds); the
+/// ring covers that at some thousand decisions a second. A later retry is refused, never applied twice.
+pub(super) const SLOTS: u32 = 4096;
+
+pub(super) struct RequestRing {
+    space: GroupSpace,
+    slot_of: HashMap<RequestId, u32>,
+}
+
+impl RequestRing {
+    pub(super) fn open(view: &dyn MetadataView, space: GroupSpace) -> Result<Self> {
+        let mut rows = Vec::new();
+        view.scan(space.requests().bounds(), &mut |key, value| {
+            rows.push((key::parse(key), RequestRecord::from_bytes(value)));
+            ControlFlow::Continue(())
+        })?;
+        let mut slot_of = HashMap::with_capacity(rows.len());
+        for (key, row) in rows {
+            match key? {
+                Key::Group(_, GroupKey::Request { slot }) => slot_of.insert(row?.request, slot),
+                other => return Err(key::out_of_place(&other)),
+            };
+        }
+        Ok(Self { space, slot_of })
+    }
+
+    /// The outcome of a request that was decided before, or a refusal if it may have been forgotten. `None`: it is new.
+    pub(super) fn answer(
+        &self,
+        view: &dyn MetadataView,
+        command: &Command,
+        decisions: &DecisionsRecord,
+    ) -> Result<Option<Outcome>> {
+        if let Some(slot) = self.slot_of.get(&command.request) {
+            let remembered: Option<RequestRecord> = view::record(view, &self.space.request(*slot))?;
+            if let Some(remembered) = remembered.filter(|remembered| remembered.request == command.request) {
+                return Ok(Some(remembered.outcome));
+            }
+        }
+        let may_be_forgotten = command.retry && command.time_ms <= decisions.forgotten_ms;
+        Ok(may_be_forgotten.then_some(Outcome::Refused(Refusal::RequestTooOld)))
+    }
+
+    /// Remembers the outcome in place of the oldest one.
+    pub(super) fn remember(
+        &mut self,
+        view: &dyn MetadataView,
+        command: &Command,
+        outcome: &Outcome,
+        decisions: &mut DecisionsRecord,
+    ) -> Result<(Vec<u8>, RequestRecord)> {
+        let slot = (decisions.requests % u64::from(SLOTS)) as u32;
+        let place = self.space.request(slot);
+        if let Some(forgotten) = view::record::<RequestRecord>(view, &place)? {
+            decisions.forgotten_ms = decisions.forgotten_ms.max(forgotten.time_ms);
+            self.slot_of.remove(&forgotten.request);
+        }
+        decisions.requests += 1;
+        self.slot_of.insert(command.request, slot);
+        Ok((place, RequestRecord { request: command.request, time_ms: command.time_ms, outcome: outcome.clone() }))
+    }
+}

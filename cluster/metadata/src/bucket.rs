@@ -1,0 +1,395 @@
+//! Buckets, and what their owner has as a whole. A setting of a bucket is here: its record, its command and the decision
+//! about it.
+
+pub(crate) mod apply;
+pub(crate) mod draft;
+pub(crate) mod name;
+pub mod query;
+pub(crate) mod removal;
+
+use bytes::Bytes;
+use onggi_storage_engine::format::Level;
+
+use crate::acl::Acl;
+use crate::apply::{Decision, Draft};
+use crate::bucket::draft::BucketDraft;
+use crate::field::{Field, Record};
+use crate::id::{BucketId, OwnerKey, RequestId, UserId};
+use crate::object::Pairs;
+use crate::object::lock::{BucketLock, DefaultRetention};
+use crate::outcome::{Outcome, Refusal};
+
+// ---- one owner's records ----
+
+#[derive(Clone, Debug, Default, PartialEq, Field, Record)]
+#[record("owner record")]
+pub struct OwnerRecord {
+    /// The last bucket number that was assigned.
+    pub last_bucket: u64,
+    pub totals: Counters,
+}
+
+#[derive(Clone, Debug, PartialEq, Record)]
+#[record("bucket record", version = 3)]
+pub struct BucketRecord {
+    pub id: BucketId,
+    pub name: String,
+    pub created_ms: u64,
+    /// LocationConstraint as the client sent it. Empty for the default region.
+    pub location: String,
+    pub versioning: Versioning,
+    pub tags: Pairs,
+    /// The CORS configuration as canonical XML, already validated. Empty if there is none.
+    pub cors: Bytes,
+    /// Set if versions can be locked. Versioning is then always enabled.
+    pub object_lock: Option<BucketLock>,
+    /// Whether there is a `LifecycleRecord`. Reads and writes of objects only look it up if there is.
+    pub has_lifecycle: bool,
+    /// Whether there is a `NotificationRecord`. Changes of objects only look it up if there is.
+    pub has_notifications: bool,
+    /// Whether new objects are encrypted, also those whose request does not ask for it.
+    #[since(level = 2)]
+    pub is_encrypted: bool,
+    /// Limit for `Counters::bytes`, in addition to the quota of the owner.
+    #[since(level = 2)]
+    pub quota_bytes: Option<u64>,
+    /// Where requests for the bucket are recorded.
+    #[since(level = 2)]
+    pub log_target: Option<LogTarget>,
+    /// The website configuration as canonical XML, already validated. Empty if there is none.
+    #[since(level = 2)]
+    pub website: Bytes,
+}
+
+/// A place for access logs: a bucket of the same owner.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Field)]
+pub struct LogTarget {
+    pub bucket: String,
+    pub prefix: String,
+    pub keys: LogKeys,
+}
+
+/// What follows the prefix in the keys of access logs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Field)]
+pub enum LogKeys {
+    /// The time of delivery.
+    #[tag(0)]
+    Simple,
+    /// Folders for account, region, bucket and day of the requests.
+    #[tag(1)]
+    ByDayOfRequest,
+    /// The same with the day of delivery.
+    #[tag(2)]
+    ByDayOfDelivery,
+}
+
+impl BucketRecord {
+    /// Returns a bucket in the default region, without any setting.
+    pub fn new(id: BucketId, name: String, created_ms: u64) -> Self {
+        Self {
+            id,
+            name,
+            created_ms,
+            location: String::new(),
+            versioning: Versioning::Never,
+            tags: Pairs::new(),
+            cors: Bytes::new(),
+            object_lock: None,
+            has_lifecycle: false,
+            has_notifications: false,
+            is_encrypted: false,
+            quota_bytes: None,
+            log_target: None,
+            website: Bytes::new(),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub enum Versioning {
+    #[tag(0)]
+    Never,
+    #[tag(1)]
+    Enabled,
+    #[tag(2)]
+    Suspended,
+    /// The bucket is a tree: keys are paths, and versions are revisions of files (docs/internals/file-tree.md). This
+    /// never changes.
+    #[tag(3)]
+    Revisions,
+}
+
+/// Access to the bucket that the owner gives others (docs/s3/policies.md).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Record)]
+#[record("bucket policy record", version = 2)]
+pub struct BucketPolicyRecord {
+    /// The policy as the owner wrote it, already validated. Empty if there is none.
+    pub document: String,
+    pub public_access_block: Option<PublicAccessBlock>,
+    pub ownership: Ownership,
+    /// `None`: the bucket is private.
+    #[since(level = 2)]
+    pub acl: Option<Acl>,
+    /// The format level at which the policy was set. Wildcards in an Allow stand for the actions of that time, so that
+    /// a new release does not give guests new rights.
+    #[since(level = 2, absent = Level::FIRST)]
+    pub policy_level: Level,
+}
+
+/// Says who owns the objects that others write, and whether access control lists have an effect. Level 1 has a bool in
+/// its place, so the last two variants need level 2 (`needed_level`).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
+pub enum Ownership {
+    /// The owner of the bucket did not choose. Works like `BucketOwnerPreferred`.
+    #[default]
+    #[tag(0)]
+    Unset,
+    /// The owner of the bucket owns all objects, and lists have no effect.
+    #[tag(1)]
+    BucketOwnerEnforced,
+    /// Who writes an object owns it, unless the request gives it to the owner of the bucket.
+    #[tag(2)]
+    BucketOwnerPreferred,
+    /// Who writes an object owns it.
+    #[tag(3)]
+    ObjectWriter,
+}
+
+/// Restrictions of public policies and public access control lists.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
+pub struct PublicAccessBlock {
+    /// Requests with a public list are rejected.
+    pub block_public_acls: bool,
+    /// Lists give nothing to everybody.
+    pub ignore_public_acls: bool,
+    /// Public policies are rejected.
+    pub block_public_policy: bool,
+    /// A public policy does not give access to anybody.
+    pub restrict_public_buckets: bool,
+}
+
+// ---- the settings that one command changes ----
+
+/// A new value for a setting of a bucket. Only services check the texts.
+///
+/// Its numbers are among those of `OwnerChange`, because each setting was a command of its own in release 0.1.0. A new
+/// setting gets a new number, and needs a format level (docs/internals/data-layout.md).
+#[derive(Clone, Debug, PartialEq, Field)]
+pub enum BucketSetting {
+    /// Can be suspended, but not turned off again.
+    #[tag(3)]
+    Versioning(Versioning),
+    /// An empty list removes all tags.
+    #[tag(4)]
+    Tags(Pairs),
+    /// Canonical XML. If empty, the configuration is removed.
+    #[tag(5)]
+    Cors(Bytes),
+    /// An empty document removes the policy.
+    #[tag(17)]
+    Policy(String),
+    /// `None` removes the settings.
+    #[tag(18)]
+    PublicAccessBlock(Option<PublicAccessBlock>),
+    #[tag(19)]
+    OwnershipControls(Ownership),
+    /// `None` makes the bucket private.
+    #[tag(87)]
+    Acl(Option<Acl>),
+    /// The default for new versions. Also enables Object Lock, which cannot be disabled again.
+    #[tag(41)]
+    ObjectLock(Option<DefaultRetention>),
+    /// Of new objects whose request does not ask for it.
+    #[tag(88)]
+    Encryption(bool),
+    /// In bytes; `None` removes it.
+    #[tag(89)]
+    Quota(Option<u64>),
+    /// `None` ends the access logs.
+    #[tag(90)]
+    Logging(Option<LogTarget>),
+    /// Canonical XML. If empty, the configuration is removed.
+    #[tag(91)]
+    Website(Bytes),
+}
+
+impl BucketSetting {
+    /// The format level that the setting needs.
+    pub fn needed_level(&self) -> Level {
+        match self {
+            Self::Acl(_)
+            | Self::Encryption(_)
+            | Self::Quota(_)
+            | Self::Logging(_)
+            | Self::Website(_)
+            | Self::OwnershipControls(Ownership::BucketOwnerPreferred | Ownership::ObjectWriter) => Level(2),
+            _ => Level::FIRST,
+        }
+    }
+
+    pub(crate) fn apply(&self, draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId) -> Decision<Outcome> {
+        let mut bucket = match self {
+            Self::Tags(_) | Self::Cors(_) => BucketDraft::open(draft, owner, bucket)?,
+            // Refused for a drive's bucket, which always has revisions, and whose files are shared by links.
+            _ => BucketDraft::open_objects(draft, owner, bucket)?,
+        };
+        match self {
+            Self::Versioning(versioning) => set_versioning(&mut bucket, *versioning)?,
+            Self::Tags(tags) => bucket.record.tags.clone_from(tags),
+            Self::Cors(cors) => bucket.record.cors.clone_from(cors),
+            Self::ObjectLock(default_retention) => set_object_lock(&mut bucket, *default_retention)?,
+            Self::Encryption(is_encrypted) => bucket.record.is_encrypted = *is_encrypted,
+            Self::Quota(quota_bytes) => bucket.record.quota_bytes = *quota_bytes,
+            Self::Logging(target) => bucket.record.log_target.clone_from(target),
+            Self::Website(website) => bucket.record.website.clone_from(website),
+            Self::Policy(document) => {
+                let level = bucket.draft.level;
+                return set_policy(bucket, document, level);
+            }
+            Self::PublicAccessBlock(block) => {
+                return change_access(bucket, |access| access.public_access_block = *block);
+            }
+            Self::OwnershipControls(ownership) => {
+                return change_access(bucket, |access| access.ownership = *ownership);
+            }
+            Self::Acl(acl) => return change_access(bucket, |access| access.acl.clone_from(acl)),
+        }
+        bucket.draft.put(bucket.space.bucket(), &bucket.record);
+        Ok(Outcome::Done)
+    }
+}
+
+fn set_versioning(bucket: &mut BucketDraft<'_, '_>, versioning: Versioning) -> Result<(), Refusal> {
+    if versioning != Versioning::Enabled && is_replicated(bucket) {
+        return Err(Refusal::ReplicationStands);
+    }
+    if versioning != Versioning::Enabled && bucket.record.object_lock.is_some() {
+        return Err(Refusal::ObjectLockStands);
+    }
+    bucket.record.versioning = match (bucket.record.versioning, versioning) {
+        (_, Versioning::Revisions) => return Err(Refusal::WrongBucketKind),
+        (Versioning::Never, Versioning::Never) => Versioning::Never,
+        (_, Versioning::Enabled) => Versioning::Enabled,
+        (_, Versioning::Suspended | Versioning::Never) => Versioning::Suspended,
+    };
+    Ok(())
+}
+
+fn set_object_lock(
+    bucket: &mut BucketDraft<'_, '_>,
+    default_retention: Option<DefaultRetention>,
+) -> Result<(), Refusal> {
+    if bucket.record.versioning != Versioning::Enabled {
+        return Err(Refusal::LockNeedsVersioning);
+    }
+    if is_replicated(bucket) {
+        return Err(Refusal::ReplicationStands);
+    }
+    bucket.record.object_lock = Some(BucketLock { default_retention });
+    Ok(())
+}
+
+fn is_replicated(bucket: &BucketDraft<'_, '_>) -> bool {
+    bucket.rules.as_ref().is_some_and(|rules| !rules.rules.is_empty())
+}
+
+/// `level` is that of the wildcards (`BucketPolicyRecord::policy_level`).
+pub(crate) fn set_policy(bucket: BucketDraft<'_, '_>, document: &str, level: Level) -> Decision<Outcome> {
+    change_access(bucket, |access| {
+        access.document = document.to_owned();
+        access.policy_level = if document.is_empty() { Level::FIRST } else { level };
+    })
+}
+
+fn change_access(bucket: BucketDraft<'_, '_>, change: impl FnOnce(&mut BucketPolicyRecord)) -> Decision<Outcome> {
+    let BucketDraft { draft, space, .. } = bucket;
+    let mut access: BucketPolicyRecord = draft.get(&space.policy())?.unwrap_or_default();
+    change(&mut access);
+    match access == BucketPolicyRecord::default() {
+        true => draft.delete(space.policy()),
+        false => draft.put(space.policy(), &access),
+    }
+    Ok(Outcome::Done)
+}
+
+// ---- counters and names ----
+
+/// Exact counts of a bucket, or of all buckets of an owner.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field, Record)]
+#[record("counters")]
+pub struct Counters {
+    /// Keys whose latest version is not a delete marker.
+    pub objects: u64,
+    /// Versions that hold an object, latest ones included.
+    pub versions: u64,
+    pub delete_markers: u64,
+    /// Multipart uploads in progress.
+    pub uploads: u64,
+    /// Total size of all versions and of all parts of uploads in progress. This counts towards the quota.
+    pub bytes: u64,
+}
+
+/// The owner of a bucket name. It is `pending` until the owner's group has the bucket. The reservation connects both
+/// steps.
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("bucket name record", version = 2)]
+pub struct BucketNameRecord {
+    pub owner: UserId,
+    pub reservation: RequestId,
+    pub pending: bool,
+    pub reserved_ms: u64,
+    pub location: String,
+    /// Whether the bucket is created with Object Lock.
+    pub object_lock: bool,
+}
+
+// Changes of buckets that are dropped with all their contents.
+
+/// Removes a limited number of rows of a dropped bucket.
+#[derive(Clone, Debug, PartialEq, Eq, Field)]
+pub struct ClearBucket {
+    pub bucket: BucketId,
+    /// Where the previous command ended; empty at the beginning. Without it, each command would scan everything that
+    /// was deleted before.
+    pub from: Bytes,
+    pub limit: u32,
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::bucket::{BucketPolicyRecord, BucketSetting, PublicAccessBlock, query};
+    use crate::id::BucketId;
+    use crate::outcome::{Outcome, Refusal};
+    use crate::owner_change::OwnerChange;
+    use crate::test_group::{TestGroup, owner};
+
+    #[test]
+    fn a_policy_is_one_of_objects_and_goes_with_its_bucket() {
+        let mut group = TestGroup::new();
+        let bucket = BucketId(1);
+        let set = |setting| OwnerChange::SetBucketSetting { bucket, setting };
+        let document = || BucketSetting::Policy("{}".to_owned());
+        let policy = |group: &TestGroup| query::bucket_policy(&group.records, owner(), bucket).unwrap();
+        group.commit(OwnerChange::CreateBucket { name: "b".to_owned(), location: String::new() });
+        assert_eq!(group.commit(set(document())), Outcome::Done);
+        let block = Some(PublicAccessBlock { restrict_public_buckets: true, ..PublicAccessBlock::default() });
+        group.commit(set(BucketSetting::PublicAccessBlock(block)));
+        let both = BucketPolicyRecord {
+            document: "{}".to_owned(),
+            public_access_block: block,
+            ..BucketPolicyRecord::default()
+        };
+        assert_eq!(policy(&group), Some(both.clone()));
+        group.commit(set(BucketSetting::Policy(String::new())));
+        assert_eq!(policy(&group), Some(BucketPolicyRecord { document: String::new(), ..both }));
+        group.commit(set(BucketSetting::PublicAccessBlock(None)));
+        assert_eq!(policy(&group), None, "an empty record is deleted");
+        group.commit(set(document()));
+        group.commit(OwnerChange::DeleteBucket { bucket });
+        assert_eq!(policy(&group), None);
+
+        group.commit(OwnerChange::CreateTree { name: "d".to_owned() });
+        let of_drive = OwnerChange::SetBucketSetting { bucket: BucketId(2), setting: document() };
+        assert_eq!(group.commit(of_drive), Outcome::Refused(Refusal::WrongBucketKind));
+    }
+}

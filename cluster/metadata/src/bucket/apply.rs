@@ -1,0 +1,132 @@
+//! Buckets in their owner's group: creation, deletion, and changes of single tags.
+
+use std::ops::ControlFlow;
+
+use crate::apply::{Decision, Draft};
+use crate::bucket::draft::BucketDraft;
+use crate::bucket::{BucketRecord, Counters, OwnerRecord, Versioning, query};
+use crate::id::{BucketId, OwnerKey};
+use crate::key::{BucketSpace, OwnerSpace};
+use crate::object::{self, Pairs};
+use crate::outcome::{Outcome, Refusal};
+use crate::upload::query::ListUploads;
+use crate::{replication, upload};
+
+/// Uploads and parts that DeleteBucket aborts by itself. A bucket with more counts as not empty, so that one log entry
+/// has a bounded size.
+const ABORTED_UPLOADS_MAX: usize = 1_000;
+const ABORTED_PARTS_MAX: usize = 100_000;
+
+/// Limit for one bucket, as in Amazon S3.
+const TAGS_MAX: usize = 50;
+
+pub(crate) fn create(
+    draft: &mut Draft<'_>,
+    owner: OwnerKey,
+    name: &str,
+    location: &str,
+    versioning: Versioning,
+) -> Decision<Outcome> {
+    let owner_space = OwnerSpace(owner);
+    if let Some(standing) = query::bucket(draft.view(), owner, name)? {
+        return Ok(Outcome::BucketCreated { bucket: standing.id });
+    }
+    let mut owner_record: OwnerRecord = draft.get(&owner_space.owner())?.unwrap_or_default();
+    owner_record.last_bucket += 1;
+    let id = BucketId(owner_record.last_bucket);
+    let empty = BucketRecord::new(id, name.to_owned(), draft.time_ms);
+    let record = BucketRecord { location: location.to_owned(), versioning, ..empty };
+    draft.put(owner_space.owner(), &owner_record);
+    draft.put(owner_space.bucket_name(name), &id);
+    draft.put(BucketSpace::new(owner, id).bucket(), &record);
+    Ok(Outcome::BucketCreated { bucket: id })
+}
+
+/// Idempotent, as `create` is.
+pub(crate) fn create_locked(draft: &mut Draft<'_>, owner: OwnerKey, name: &str, location: &str) -> Decision<Outcome> {
+    let created = create(draft, owner, name, location, Versioning::Enabled)?;
+    if let Outcome::BucketCreated { bucket } = created {
+        let BucketDraft { draft, space, mut record, .. } = BucketDraft::open(draft, owner, bucket)?;
+        record.object_lock.get_or_insert_default();
+        draft.put(space.bucket(), &record);
+    }
+    Ok(created)
+}
+
+/// Refused while a version or delete marker is left. Uploads in progress are aborted. After `Purged`, the caller
+/// repeats the command to continue.
+pub(crate) fn delete(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId) -> Decision<Outcome> {
+    let mut bucket = BucketDraft::open_objects(draft, owner, bucket)?;
+    let space = bucket.space;
+    let counters: Counters = bucket.draft.get(&space.counters())?.unwrap_or_default();
+    if counters.versions > 0 || counters.delete_markers > 0 {
+        return Err(Refusal::BucketNotEmpty.into());
+    }
+    if !object::rename::forget_all(&mut bucket)? || !replication::apply::forget_bucket(&mut bucket)? {
+        return Ok(Outcome::Purged { more: true });
+    }
+    abort_uploads(&mut bucket)?;
+    let name = bucket.record.name.clone();
+    bucket.close(None)?;
+
+    for key in keys_of_completed_uploads(draft, space)? {
+        draft.delete(key);
+    }
+    draft.delete(space.counters());
+    draft.delete(space.lifecycle());
+    draft.delete(space.notifications());
+    draft.delete(space.policy());
+    draft.delete(space.bucket());
+    draft.delete(OwnerSpace(owner).bucket_name(&name));
+    Ok(Outcome::Done)
+}
+
+fn abort_uploads(bucket: &mut BucketDraft<'_, '_>) -> Decision<()> {
+    let (owner, id) = (bucket.space.owner, bucket.space.bucket);
+    let all = ListUploads { limit: ABORTED_UPLOADS_MAX, ..ListUploads::default() };
+    let page = upload::query::list_uploads(bucket.draft.view(), owner, id, &all)?;
+    if page.next.is_some() {
+        return Err(Refusal::BucketNotEmpty.into());
+    }
+    let mut parts_left = ABORTED_PARTS_MAX;
+    for standing in page.uploads {
+        let parts = upload::query::parts(bucket.draft.view(), owner, id, standing.upload, 0, parts_left + 1)?;
+        parts_left = parts_left.checked_sub(parts.len()).ok_or(Refusal::BucketNotEmpty)?;
+        upload::apply::remove_parts(bucket, standing.upload, &parts)?;
+        upload::apply::remove_upload(bucket, &standing);
+    }
+    Ok(())
+}
+
+/// Usually those of one day, and older ones that no later completion has deleted.
+fn keys_of_completed_uploads(draft: &Draft<'_>, space: BucketSpace) -> Decision<Vec<Vec<u8>>> {
+    let mut keys = Vec::new();
+    draft.view().scan(space.completed_uploads().bounds(), &mut |key, _| {
+        keys.push(key.to_vec());
+        ControlFlow::Continue(())
+    })?;
+    Ok(keys)
+}
+
+/// Refused if the bucket would have more than `TAGS_MAX` tags.
+pub(crate) fn change_tags(
+    draft: &mut Draft<'_>,
+    owner: OwnerKey,
+    bucket: BucketId,
+    set: &Pairs,
+    remove: &[String],
+) -> Decision<Outcome> {
+    let BucketDraft { draft, space, mut record, .. } = BucketDraft::open(draft, owner, bucket)?;
+    record.tags.retain(|(name, _)| !remove.contains(name));
+    for (name, value) in set {
+        match record.tags.iter_mut().find(|(standing, _)| standing == name) {
+            Some((_, standing)) => standing.clone_from(value),
+            None => record.tags.push((name.clone(), value.clone())),
+        }
+    }
+    if record.tags.len() > TAGS_MAX {
+        return Err(Refusal::TooManyTags { limit: TAGS_MAX as u64 }.into());
+    }
+    draft.put(space.bucket(), &record);
+    Ok(Outcome::Done)
+}

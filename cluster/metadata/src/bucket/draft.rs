@@ -1,0 +1,108 @@
+//! Bucket draft: the changes that one command makes to one bucket.
+//! Owns: exact counters of the bucket and of its owner, and the quotas, settled once when the command is decided.
+
+use crate::apply::{Decision, Draft};
+use crate::bucket::{BucketRecord, Counters, OwnerRecord, Versioning};
+use crate::error::{Error, ErrorKind, Result};
+use crate::id::{BucketId, OwnerKey};
+use crate::key::{BucketSpace, OwnerSpace, TreeSpace};
+use crate::notification::NotificationRecord;
+use crate::outcome::Refusal;
+use crate::replication::ReplicationRecord;
+use crate::tree::TreeRecord;
+
+pub(crate) struct BucketDraft<'d, 'a> {
+    pub(crate) draft: &'d mut Draft<'a>,
+    pub(crate) space: BucketSpace,
+    pub(crate) record: BucketRecord,
+    /// The replication rules, read only for changes of objects in a bucket with versioning.
+    pub(crate) rules: Option<ReplicationRecord>,
+    /// The notification rules, read only for changes of objects; empty if there are none.
+    pub(crate) notifications: NotificationRecord,
+    /// Whether a lifecycle rule deletes, not a client.
+    pub(crate) is_expiry: bool,
+    pub(crate) change: CountersChange,
+}
+
+/// The differences that a command adds to the counters.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct CountersChange {
+    pub(crate) objects: i64,
+    pub(crate) versions: i64,
+    pub(crate) delete_markers: i64,
+    pub(crate) uploads: i64,
+    pub(crate) bytes: i64,
+}
+
+impl<'d, 'a> BucketDraft<'d, 'a> {
+    pub(crate) fn open(draft: &'d mut Draft<'a>, owner: OwnerKey, bucket: BucketId) -> Decision<Self> {
+        let space = BucketSpace::new(owner, bucket);
+        let record = draft.get(&space.bucket())?.ok_or(Refusal::NoSuchBucket)?;
+        let (notifications, change) = (NotificationRecord::default(), CountersChange::default());
+        Ok(Self { draft, space, record, rules: None, notifications, is_expiry: false, change })
+    }
+
+    /// For changes of objects. Refused in a drive's bucket, where only changes of the tree may write.
+    pub(crate) fn open_objects(draft: &'d mut Draft<'a>, owner: OwnerKey, bucket: BucketId) -> Decision<Self> {
+        let mut bucket = Self::open(draft, owner, bucket)?;
+        if bucket.record.versioning == Versioning::Revisions {
+            return Err(Refusal::WrongBucketKind.into());
+        }
+        if bucket.record.versioning == Versioning::Enabled {
+            bucket.rules = bucket.draft.get(&bucket.space.replication())?;
+        }
+        if bucket.record.has_notifications {
+            bucket.notifications = bucket.draft.get(&bucket.space.notifications())?.unwrap_or_default();
+        }
+        Ok(bucket)
+    }
+
+    /// The tree record of a drive's bucket.
+    pub(crate) fn tree(&self) -> Result<TreeRecord> {
+        let missing = || Error::new(ErrorKind::Corrupt, format!("bucket {} has no tree", self.space.bucket.0));
+        self.draft.get(&TreeSpace(self.space).tree())?.ok_or_else(missing)
+    }
+
+    /// Settles the counters. Refused if the command adds bytes and the bucket then exceeds its quota, or the owner
+    /// `quota_bytes`.
+    pub(crate) fn close(self, quota_bytes: Option<u64>) -> Decision<()> {
+        let change = self.change;
+        let owner_key = OwnerSpace(self.space.owner).owner();
+        let mut owner: OwnerRecord = self.draft.get(&owner_key)?.unwrap_or_default();
+        owner.totals = change.added_to(owner.totals)?;
+        let counters: Counters = self.draft.get(&self.space.counters())?.unwrap_or_default();
+        let counters = change.added_to(counters)?;
+        let is_over = |bytes: u64, quota_bytes: Option<u64>| quota_bytes.is_some_and(|quota_bytes| bytes > quota_bytes);
+        if change.bytes > 0 && is_over(owner.totals.bytes, quota_bytes) {
+            return Err(Refusal::QuotaExceeded.into());
+        }
+        if change.bytes > 0 && is_over(counters.bytes, self.record.quota_bytes) {
+            return Err(Refusal::QuotaExceeded.into());
+        }
+        self.draft.put(self.space.counters(), &counters);
+        self.draft.put(owner_key, &owner);
+        Ok(())
+    }
+}
+
+impl CountersChange {
+    fn added_to(&self, counters: Counters) -> Result<Counters> {
+        let add = |count: u64, change: i64, what: &str| {
+            count
+                .checked_add_signed(change)
+                .ok_or_else(|| Error::new(ErrorKind::Corrupt, format!("counter of {what}: {count} {change:+}")))
+        };
+        Ok(Counters {
+            objects: add(counters.objects, self.objects, "objects")?,
+            versions: add(counters.versions, self.versions, "versions")?,
+            delete_markers: add(counters.delete_markers, self.delete_markers, "delete markers")?,
+            uploads: add(counters.uploads, self.uploads, "uploads")?,
+            bytes: add(counters.bytes, self.bytes, "bytes")?,
+        })
+    }
+}
+
+/// Converts a size into a difference of a counter. Sizes are far below 2^63: an object has at most 50 TB.
+pub(crate) fn signed(bytes: u64) -> i64 {
+    i64::try_from(bytes).unwrap_or(i64::MAX)
+}

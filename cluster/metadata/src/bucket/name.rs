@@ -1,0 +1,74 @@
+//! Bucket names and their owners, decided by the system group (docs/internals/data-layout.md, "Rules between records").
+
+use onggi_storage_engine::format::Level;
+
+use crate::account;
+use crate::apply::{Decision, Draft};
+use crate::bucket::BucketNameRecord;
+use crate::id::{RequestId, UserId};
+use crate::key::SystemSpace;
+use crate::limits::BUCKETS_PER_USER;
+use crate::names::DRIVE_SUFFIX;
+use crate::outcome::{Outcome, Refusal};
+
+/// Returns the owner's own pending reservation again, so that an interrupted creation can continue. Refused if Object
+/// Lock differs: the bucket would not have the protection that was asked for.
+pub(crate) fn reserve(
+    draft: &mut Draft<'_>,
+    name: &str,
+    owner: UserId,
+    location: &str,
+    object_lock: bool,
+) -> Decision<Outcome> {
+    if !draft.exists(&SystemSpace.user(owner))? {
+        return Err(Refusal::NoSuchUser.into());
+    }
+    match draft.get::<BucketNameRecord>(&SystemSpace.bucket_name(name))? {
+        Some(standing) if standing.owner != owner => return Err(Refusal::BucketNameTaken.into()),
+        Some(standing) if standing.pending && standing.object_lock != object_lock => {
+            return Err(Refusal::StaleReservation.into());
+        }
+        Some(standing) if standing.pending => {
+            return Ok(Outcome::BucketReserved { reservation: standing.reservation });
+        }
+        Some(_) => return Err(Refusal::BucketOwnedByYou.into()),
+        None => {}
+    }
+    // Drives do not count, so that a user at the limit can still have one.
+    let is_limited = draft.level >= Level(2) && !name.ends_with(DRIVE_SUFFIX);
+    if is_limited && account::query::bucket_names_of(draft.view(), owner, BUCKETS_PER_USER)?.len() == BUCKETS_PER_USER {
+        return Err(Refusal::TooManyBuckets { max: BUCKETS_PER_USER as u64 }.into());
+    }
+    let record = BucketNameRecord {
+        owner,
+        reservation: draft.request,
+        pending: true,
+        reserved_ms: draft.time_ms,
+        location: location.to_owned(),
+        object_lock,
+    };
+    draft.put(SystemSpace.bucket_name(name), &record);
+    draft.put_mark(SystemSpace.user_bucket(owner, name));
+    Ok(Outcome::BucketReserved { reservation: record.reservation })
+}
+
+pub(crate) fn confirm(draft: &mut Draft<'_>, name: &str, reservation: RequestId) -> Decision<Outcome> {
+    let standing = standing(draft, name, reservation)?;
+    draft.put(SystemSpace.bucket_name(name), &BucketNameRecord { pending: false, ..standing });
+    Ok(Outcome::Done)
+}
+
+pub(crate) fn release(draft: &mut Draft<'_>, name: &str, reservation: RequestId) -> Decision<Outcome> {
+    let standing = standing(draft, name, reservation)?;
+    draft.delete(SystemSpace.bucket_name(name));
+    draft.delete(SystemSpace.user_bucket(standing.owner, name));
+    Ok(Outcome::Done)
+}
+
+/// The record of the name, if it has this very reservation.
+fn standing(draft: &Draft<'_>, name: &str, reservation: RequestId) -> Decision<BucketNameRecord> {
+    match draft.get::<BucketNameRecord>(&SystemSpace.bucket_name(name))? {
+        Some(standing) if standing.reservation == reservation => Ok(standing),
+        _ => Err(Refusal::StaleReservation.into()),
+    }
+}

@@ -1,0 +1,129 @@
+//! Dropping a bucket with all its contents: one log entry hides it, later ones delete its rows (docs/accounts.md).
+//! Owns: the check that nothing locked is deleted, and the release of exactly the bytes that deleted rows referenced.
+//! Invariant: no other command finds a dropped bucket. Parts that a copy in another bucket references stay until that
+//! copy is deleted.
+
+use std::ops::ControlFlow;
+
+use onggi_storage_engine::format::Record;
+
+use crate::apply::{Decision, Draft};
+use crate::bucket::draft::{BucketDraft, CountersChange, signed};
+use crate::bucket::{ClearBucket, Counters, query};
+use crate::error::Result;
+use crate::id::{BucketId, OwnerKey, UploadId};
+use crate::key::{self, BucketKey, BucketSpace, Key, OwnerSpace, TreeKey};
+use crate::object::{self, Content, VersionKind, VersionRecord};
+use crate::outcome::Outcome;
+use crate::tree::{EntryKind, EntryRecord, RevisionRecord, SessionRecord, TrashRecord};
+use crate::upload;
+use crate::view::KeyRange;
+
+/// Limit of one command, whatever `limit` it has.
+const ROWS_MAX: u32 = 10_000;
+/// The rows that a multipart object counts for, since the rows of its parts are deleted with it.
+const ROWS_OF_PARTS: usize = 100;
+
+/// Idempotent. The rows that are left count in no counter and against no quota.
+pub(crate) fn drop_bucket(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId) -> Decision<Outcome> {
+    let space = BucketSpace::new(owner, bucket);
+    if draft.exists(&space.dropped())? {
+        return Ok(Outcome::Done);
+    }
+    let mut bucket = BucketDraft::open(draft, owner, bucket)?;
+    let counters: Counters = bucket.draft.get(&space.counters())?.unwrap_or_default();
+    if let Some(refusal) = query::keeps_bucket(bucket.draft.view(), owner, &bucket.record, bucket.draft.time_ms)? {
+        return Err(refusal.into());
+    }
+    bucket.change = CountersChange {
+        objects: -signed(counters.objects),
+        versions: -signed(counters.versions),
+        delete_markers: -signed(counters.delete_markers),
+        uploads: -signed(counters.uploads),
+        bytes: -signed(counters.bytes),
+    };
+    let name = OwnerSpace(owner).bucket_name(&bucket.record.name);
+    bucket.close(None)?;
+    for key in [name, space.bucket(), space.counters(), space.policy(), space.lifecycle(), space.notifications()] {
+        draft.delete(key);
+    }
+    draft.put_mark(space.dropped());
+    Ok(Outcome::Done)
+}
+
+pub(crate) fn clear(draft: &mut Draft<'_>, owner: OwnerKey, clear: &ClearBucket) -> Decision<Outcome> {
+    let space = BucketSpace::new(owner, clear.bucket);
+    if !draft.exists(&space.dropped())? {
+        return Ok(Outcome::BucketCleared { next: None });
+    }
+    let mut rows_left = clear.limit.clamp(1, ROWS_MAX) as usize;
+    for range in space.clearable() {
+        if clear.from.as_ref() >= range.to.as_slice() {
+            continue;
+        }
+        for (key, value) in first_rows(draft, &range.starting_at(clear.from.to_vec()), rows_left)? {
+            let rows = release_row(draft, space, &key, &value)?;
+            rows_left = rows_left.saturating_sub(rows);
+            if rows_left == 0 {
+                draft.delete(key.clone());
+                return Ok(Outcome::BucketCleared { next: Some(key.into()) });
+            }
+            draft.delete(key);
+        }
+    }
+    draft.delete(space.dropped());
+    Ok(Outcome::BucketCleared { next: None })
+}
+
+fn first_rows(draft: &Draft<'_>, range: &KeyRange, limit: usize) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
+    let mut rows = Vec::new();
+    draft.view().scan(range.bounds(), &mut |key, value| {
+        rows.push((key.to_vec(), value.to_vec()));
+        if rows.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    Ok(rows)
+}
+
+/// Releases the bytes that the row references. Returns how many rows are deleted with it.
+fn release_row(draft: &mut Draft<'_>, space: BucketSpace, key: &[u8], value: &[u8]) -> Result<usize> {
+    let content = match key::parse(key)? {
+        Key::Bucket(_, BucketKey::Object { .. } | BucketKey::Version { .. }) => {
+            match VersionRecord::from_bytes(value)?.kind {
+                VersionKind::Object(object) => Some(object.content),
+                VersionKind::DeleteMarker => None,
+            }
+        }
+        Key::Bucket(_, BucketKey::Tree(TreeKey::Entry { .. })) => head_of(EntryRecord::from_bytes(value)?),
+        Key::Bucket(_, BucketKey::Tree(TreeKey::Trash { .. })) => head_of(TrashRecord::from_bytes(value)?.entry),
+        Key::Bucket(_, BucketKey::Tree(TreeKey::Revision { .. })) => Some(RevisionRecord::from_bytes(value)?.content),
+        Key::Bucket(_, BucketKey::Upload { upload, .. }) => return release_parts(draft, space, upload),
+        Key::Bucket(_, BucketKey::Tree(TreeKey::Session(session))) => {
+            // The parts of a finished session belong to the file.
+            return match SessionRecord::from_bytes(value)?.finished {
+                None => release_parts(draft, space, session),
+                Some(_) => Ok(1),
+            };
+        }
+        _ => None,
+    };
+    let Some(content) = content else { return Ok(1) };
+    object::references::release(draft, space.owner, &content)?;
+    Ok(if matches!(content, Content::Parts { .. }) { ROWS_OF_PARTS } else { 1 })
+}
+
+fn head_of(entry: EntryRecord) -> Option<Content> {
+    match entry.kind {
+        EntryKind::File(file) => Some(file.head.content),
+        EntryKind::Folder(_) => None,
+    }
+}
+
+/// Deletes the parts of an upload in progress. Returns the number of rows, the upload's own one included.
+fn release_parts(draft: &mut Draft<'_>, space: BucketSpace, upload: UploadId) -> Result<usize> {
+    let parts = upload::query::parts(draft.view(), space.owner, space.bucket, upload, 0, usize::MAX)?;
+    for part in &parts {
+        draft.delete(space.part(upload, part.number));
+        object::references::release(draft, space.owner, &part.content)?;
+    }
+    Ok(1 + parts.len())
+}

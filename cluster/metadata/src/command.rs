@@ -1,0 +1,87 @@
+//! Command: every replicated change, as the proposer sends it and `apply` decides it.
+//! Owns: the types of changes. The proposer chooses the time and random numbers and sends them along, so that `apply`
+//! gives the same result on every node.
+
+use bytes::Bytes;
+use onggi_storage_engine::error::Error;
+use onggi_storage_engine::format::{Decoder, Encoder, Level};
+
+use crate::field::Field;
+use crate::id::{GroupId, OwnerKey, RequestId};
+use crate::membership::RangeRecord;
+use crate::owner_change::OwnerChange;
+use crate::system_change::SystemChange;
+
+// Command format: the bytes of a command in a log entry. The first byte is the format level at which it was proposed.
+// Invariant: a release applies no command of a level that it does not know (`raft::state_machine`).
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct Command {
+    /// A command is applied once for each ID. A retry after an unknown outcome uses the same one.
+    pub request: RequestId,
+    /// Whether an earlier attempt with this ID may have been applied. If `apply` neither remembers it nor can prove
+    /// that it was not applied, it refuses with `RequestTooOld` (`request_ring`).
+    pub retry: bool,
+    /// The proposer's wall clock at the first attempt, in Unix ms. A retry keeps it.
+    pub time_ms: u64,
+    pub change: Change,
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+#[expect(clippy::large_enum_variant, reason = "almost every change is one of an owner")]
+pub enum Change {
+    #[tag(1)]
+    System(SystemChange),
+    #[tag(2)]
+    Owner { owner: OwnerKey, change: OwnerChange },
+    /// A change of the group that applies it, which must be `group`.
+    #[tag(3)]
+    Group { group: GroupId, change: GroupChange },
+}
+
+/// Changes of an owners' group as a whole.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub enum GroupChange {
+    #[tag(1)]
+    Split(Split),
+}
+
+/// Moves the owners from `boundary` on to a new group. Refused unless the group's range is `range`.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct Split {
+    pub child: GroupId,
+    pub range: RangeRecord,
+    pub boundary: OwnerKey,
+}
+
+impl Command {
+    /// Encodes the command in the form that every release can read.
+    pub fn encode(&self) -> Bytes {
+        self.encode_at(Level::FIRST)
+    }
+
+    /// Encodes the command at `level`. From this entry on, its group writes no older forms.
+    pub fn encode_at(&self, level: Level) -> Bytes {
+        let mut encoder = Encoder::at(level);
+        encoder.u8(level.0);
+        self.write(&mut encoder);
+        encoder.finish()
+    }
+
+    /// Returns the format level of an encoded command. Check it before decoding the rest.
+    pub fn level(bytes: &Bytes) -> crate::error::Result<Level> {
+        match Decoder::new(bytes).u8()? {
+            0 => Err(Error::corrupt("read command: invalid format level 0").into()),
+            level => Ok(Level(level)),
+        }
+    }
+
+    /// Decodes a command. Inline payloads are not copied out of `bytes`.
+    pub fn decode(bytes: &Bytes) -> crate::error::Result<Self> {
+        let mut decoder = Decoder::shared(bytes);
+        let _level = decoder.u8()?;
+        let command = Field::read(&mut decoder)?;
+        decoder.finish()?;
+        Ok(command)
+    }
+}

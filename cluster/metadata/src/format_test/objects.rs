@@ -1,0 +1,66 @@
+//! Samples of fields and changes that objects, uploads and buckets got after the first release.
+
+use expect_test::expect;
+use onggi_storage_engine::format::{Level, Record};
+
+use super::{OWNER, REQUEST, Sample, UPLOAD, checksum, etag, headers, pairs, samples_of, upload, version_id};
+use crate::command::{Change, Command};
+use crate::id::{BucketId, UserId};
+use crate::object::command::WriteCondition;
+use crate::object::lock::ObjectLock;
+use crate::object::{ChecksumAlgorithm, ChecksumType, RenameRecord};
+use crate::outcome::{ObjectWritten, Outcome, Refusal};
+use crate::owner_change::OwnerChange;
+use crate::upload::UploadRecord;
+
+pub(super) fn samples() -> Vec<Sample> {
+    let (bucket, key) = (BucketId(3), || "a/ключ".to_owned());
+    let written = ObjectWritten {
+        version: version_id(),
+        is_null: false,
+        versioned: true,
+        etag: etag(),
+        modified_ms: 1_790_000_000_000,
+        checksum: Some(checksum()),
+        bytes: 300,
+    };
+    let rename = RenameRecord { renamed_ms: 1_790_000_000_000, asked: [0xCC; 16], written };
+    let changes = [
+        OwnerChange::RenameObjectOnce {
+            token: "token".to_owned(),
+            bucket,
+            source: key(),
+            target: "b".to_owned(),
+            source_condition: WriteCondition::MustExist,
+            target_condition: WriteCondition::None,
+            random: 1,
+        },
+        OwnerChange::ChangeBucketTags { bucket, set: pairs(), remove: vec!["old".to_owned()] },
+        OwnerChange::CreateUploadBy {
+            initiator: UserId(2),
+            bucket,
+            upload: UPLOAD,
+            key: key(),
+            headers: headers(),
+            tags: pairs(),
+            checksum: Some((ChecksumAlgorithm::Crc32c, ChecksumType::FullObject)),
+            lock: ObjectLock::NONE,
+        },
+    ];
+    let command = |change| {
+        let change = Change::Owner { owner: OWNER, change };
+        Command { request: REQUEST, retry: false, time_ms: 1_790_000_000_000, change }
+    };
+    let refusals = [Refusal::TokenReused, Refusal::TooManyTags { limit: 50 }].map(Outcome::Refused);
+    samples_of(vec![Sample::of("rename", &rename)], refusals.to_vec(), changes.map(command).to_vec())
+}
+
+#[test]
+fn an_upload_names_who_began_it_from_the_second_level_on() {
+    let begun = UploadRecord { initiator: Some(UserId(2)), ..upload() };
+    let bytes = begun.to_bytes_at(Level(2));
+    assert_eq!(UploadRecord::from_bytes(&bytes).unwrap(), begun);
+    assert_eq!(UploadRecord::from_bytes(&begun.to_bytes()).unwrap(), upload());
+    let end: String = bytes[bytes.len() - 5..].iter().map(|byte| format!("{byte:02x}")).collect();
+    expect!["0200000000"].assert_eq(&end);
+}

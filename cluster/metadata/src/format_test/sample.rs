@@ -1,0 +1,77 @@
+//! Sample: a value, its bytes, and how to read them again.
+
+use std::fmt::{Debug, Write as _};
+
+use bytes::Bytes;
+use onggi_storage_engine::format::Record;
+
+use crate::bucket::BucketSetting;
+use crate::command::{Change, Command};
+use crate::outcome::Outcome;
+use crate::owner_change::OwnerChange;
+
+/// The bytes of a value, and how to read them again.
+pub(super) struct Sample {
+    pub(super) name: String,
+    pub(super) bytes: Bytes,
+    /// Reads bytes as this type and writes them again; `None` if they are corrupt.
+    pub(super) rewrite: fn(&[u8]) -> Option<Bytes>,
+}
+
+impl Sample {
+    pub(super) fn of<R: Record + PartialEq + Debug>(name: &str, value: &R) -> Self {
+        let bytes = value.to_bytes();
+        assert_eq!(&R::from_bytes(&bytes).unwrap(), value, "{name}");
+        Self { name: name.to_owned(), bytes, rewrite: |bytes| R::from_bytes(bytes).ok().map(|value| value.to_bytes()) }
+    }
+
+    fn of_command(name: &str, command: &Command) -> Self {
+        let rewrite = |bytes: &[u8]| {
+            let bytes = Bytes::copy_from_slice(bytes);
+            let level = Command::level(&bytes).ok()?;
+            Command::decode(&bytes).ok().map(|command| command.encode_at(level))
+        };
+        let bytes = command.encode();
+        assert_eq!(&Command::decode(&bytes).unwrap(), command, "{name}");
+        Self { name: format!("command: {name}"), bytes, rewrite }
+    }
+}
+
+pub(super) fn samples_of(records: Vec<Sample>, outcomes: Vec<Outcome>, commands: Vec<Command>) -> Vec<Sample> {
+    let mut samples = records;
+    let name_of = |shown: String| shown.split(['{', '(']).next().unwrap_or_default().trim().to_owned();
+    for outcome in outcomes {
+        let name = match &outcome {
+            Outcome::Refused(refusal) => format!("outcome: refused: {}", name_of(format!("{refusal:?}"))),
+            other => format!("outcome: {}", name_of(format!("{other:?}"))),
+        };
+        samples.push(Sample::of(&name, &outcome));
+    }
+    for command in commands {
+        let name = match &command.change {
+            Change::System(change) => name_of(format!("{change:?}")),
+            Change::Owner { change: OwnerChange::Tree { change, .. }, .. } => {
+                format!("tree: {}", name_of(format!("{change:?}")))
+            }
+            Change::Owner { change: OwnerChange::SetBucketSetting { setting, .. }, .. } => {
+                // Release 0.1.0 called these three commands `SetBucketTags` and so on.
+                let of_bucket =
+                    matches!(setting, BucketSetting::Tags(_) | BucketSetting::Cors(_) | BucketSetting::Policy(_));
+                format!("Set{}{}", if of_bucket { "Bucket" } else { "" }, name_of(format!("{setting:?}")))
+            }
+            Change::Owner { change, .. } => name_of(format!("{change:?}")),
+            Change::Group { change, .. } => name_of(format!("{change:?}")),
+        };
+        samples.push(Sample::of_command(&name, &command));
+    }
+    samples
+}
+
+pub(super) fn hex_of(samples: Vec<Sample>) -> String {
+    let mut text = String::new();
+    for sample in samples {
+        let hex: String = sample.bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        writeln!(text, "{}: {hex}", sample.name).unwrap();
+    }
+    text
+}

@@ -1,0 +1,106 @@
+//! Ranges and places that no row of `table` describes, because they span tables, or end within a part.
+
+use std::ops::RangeInclusive;
+
+use super::part::Escaped;
+use super::{BucketSpace, GroupSpace, OwnerSpace, SystemSpace, TreeSpace, space, start};
+use crate::id::{ClusterId, EntryId, OwnerKey, UserId};
+use crate::view::KeyRange;
+
+impl GroupSpace {
+    /// All records that this group keeps about itself.
+    pub fn all(self) -> KeyRange {
+        KeyRange::of_prefix(self.start())
+    }
+}
+
+impl OwnerSpace {
+    /// All records of the owner, those of the buckets included.
+    pub fn all(self) -> KeyRange {
+        KeyRange::of_prefix(start(&[&[space::OWNER], &self.0.to_bytes()]))
+    }
+
+    pub fn everyone() -> KeyRange {
+        KeyRange::of_prefix(vec![space::OWNER])
+    }
+
+    /// All records of the owners from `first` to `last`, both included.
+    pub fn of_range(first: OwnerKey, last: OwnerKey) -> KeyRange {
+        KeyRange { from: Self(first).all().from, to: Self(last).all().to }
+    }
+}
+
+impl BucketSpace {
+    /// All records of the bucket.
+    pub fn all(self) -> KeyRange {
+        KeyRange::of_prefix(self.start())
+    }
+
+    /// The rows of a dropped bucket that are deleted: all but its mark and its parts, which go with the last reference
+    /// to them.
+    pub fn clearable(self) -> [KeyRange; 2] {
+        let before_parts = KeyRange { from: self.objects("").from, to: self.uploads("").to };
+        let behind_parts = KeyRange { from: self.completed_uploads().from, to: self.all().to };
+        [before_parts, behind_parts]
+    }
+
+    /// The versions of all keys that begin with `prefix`: by key, then newest first.
+    pub fn versions(self, prefix: &str) -> KeyRange {
+        without_end(self.versions_of(prefix))
+    }
+
+    /// The uploads of all keys that begin with `prefix`: by key, then oldest first.
+    pub fn uploads(self, prefix: &str) -> KeyRange {
+        without_end(self.uploads_of(prefix))
+    }
+
+    /// All records of the bucket's replication.
+    pub fn all_of_replication(self) -> KeyRange {
+        KeyRange { from: self.replication(), to: KeyRange::of_prefix(self.mirrored()).to }
+    }
+}
+
+impl TreeSpace {
+    pub fn entry(self, parent: EntryId, name: &str, is_folder: bool) -> Vec<u8> {
+        let mut key = self.entry_named(parent, name);
+        if is_folder {
+            key.push(b'/');
+        }
+        key
+    }
+
+    /// A place before all entries of `parent` whose name, with the slash of a folder, is at least `name`.
+    pub fn entries_from(self, parent: EntryId, name: &[u8]) -> Vec<u8> {
+        let mut place = self.entries_of(parent).from;
+        place.extend_from_slice(name);
+        place
+    }
+}
+
+impl SystemSpace {
+    pub fn all(self) -> KeyRange {
+        KeyRange::of_prefix(self.start())
+    }
+
+    pub fn users_between(self, numbers: RangeInclusive<u64>) -> KeyRange {
+        through(numbers, |number| self.user(number))
+    }
+
+    pub fn mirrored_users(self, home: &ClusterId, numbers: RangeInclusive<u64>) -> KeyRange {
+        through(numbers, |number| self.mirrored_user(home, number))
+    }
+}
+
+/// The keys of these users, the last one included.
+fn through(numbers: RangeInclusive<u64>, key: impl Fn(UserId) -> Vec<u8>) -> KeyRange {
+    let mut to = key(UserId(*numbers.end()));
+    to.push(0);
+    KeyRange { from: key(UserId(*numbers.start())), to }
+}
+
+/// Widens the range of one escaped text to all texts that begin with it.
+fn without_end(range: KeyRange) -> KeyRange {
+    let mut prefix = range.from;
+    prefix.truncate(prefix.len() - Escaped::END.len());
+    KeyRange::of_prefix(prefix)
+}

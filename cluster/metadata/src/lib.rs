@@ -1,0 +1,47 @@
+//! Metadata: records, the commands that change them, the pure function that decides commands, and queries.
+//! Invariant: nothing here waits, reads a clock or uses the network, so replicas that apply one log have the same records.
+
+// The derives name this crate, also inside it.
+extern crate self as onggi_metadata;
+
+pub mod account;
+pub mod acl;
+pub mod apply;
+pub mod bucket;
+pub mod command;
+pub mod error;
+pub mod field;
+pub mod id;
+pub mod key;
+pub mod lifecycle;
+pub mod limits;
+pub mod membership;
+pub mod names;
+pub mod notification;
+pub mod object;
+pub mod outcome;
+pub mod owner_change;
+mod refusal;
+pub mod region;
+pub mod replication;
+pub mod secret_box;
+pub mod system_change;
+#[cfg(any(test, feature = "simulation"))]
+pub mod testing;
+pub mod tree;
+pub mod upload;
+pub mod view;
+pub mod volume;
+
+#[cfg(test)]
+mod format_test;
+#[cfg(test)]
+mod model_test;
+#[cfg(test)]
+mod scenario_test;
+#[cfg(test)]
+mod script;
+#[cfg(test)]
+mod system_test;
+#[cfg(test)]
+mod test_group;

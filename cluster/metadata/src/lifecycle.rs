@@ -1,0 +1,278 @@
+//! Lifecycle: decides when the rules of a bucket expire a version or an upload. It is pure.
+//! Owns: matching rules, and counting days, which end at midnight UTC (Amazon S3 User Guide, "Lifecycle configuration
+//! elements").
+//! Does not own: finding what has expired (`keepers::lifecycle`), deleting it (`apply`).
+//! Invariant: what has expired stays expired, as long as nothing but the time changes.
+
+pub(crate) mod apply;
+pub mod query;
+
+use crate::field::{Field, Record};
+use crate::id::{BucketId, VersionId};
+use crate::object::lock::check_removal;
+use crate::object::{Pairs, VersionKind, VersionRecord};
+use crate::replication::ReplicationState;
+
+pub const DAY_MS: u64 = 86_400_000;
+
+/// When something expires, and by which rule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Expiry<'a> {
+    pub at_ms: u64,
+    /// ID of the rule.
+    pub rule: &'a str,
+}
+
+/// Properties of an object that rules can match, besides its key.
+#[derive(Clone, Copy)]
+pub struct ObjectTraits<'a> {
+    pub bytes: u64,
+    pub tags: &'a Pairs,
+}
+
+/// Position of a version among those of its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Place {
+    /// `is_alone`: the key has no other version.
+    Latest { is_alone: bool },
+    /// `since_ms`: when the next newer version was written. `newer`: number of newer versions, without the latest one.
+    Noncurrent { since_ms: u64, newer: u32 },
+}
+
+impl Place {
+    /// Returns the position of the next older version. `modified_ms` is the time of the version at this position.
+    pub fn behind(self, modified_ms: u64) -> Self {
+        let newer = match self {
+            Self::Latest { .. } => 0,
+            Self::Noncurrent { newer, .. } => newer + 1,
+        };
+        Self::Noncurrent { since_ms: modified_ms, newer }
+    }
+}
+
+impl LifecycleRecord {
+    /// Returns when an object expires that is the latest version of its key.
+    pub fn object_expiry(&self, key: &str, object: ObjectTraits<'_>, modified_ms: u64) -> Option<Expiry<'_>> {
+        self.first(key, Some(object), |rule| rule.object_ends(modified_ms))
+    }
+
+    /// Returns when an upload in progress expires.
+    pub fn upload_expiry(&self, key: &str, initiated_ms: u64) -> Option<Expiry<'_>> {
+        self.first(key, None, |rule| rule.upload_days.map(|days| midnight_after(initiated_ms, days)))
+    }
+
+    /// Whether the version has expired and may be deleted.
+    pub(crate) fn lets_go(&self, key: &str, version: &VersionRecord, place: Place, now_ms: u64) -> bool {
+        let object = match &version.kind {
+            VersionKind::Object(object) => Some(ObjectTraits { bytes: object.bytes, tags: &object.tags }),
+            VersionKind::DeleteMarker => None,
+        };
+        let expiry = match (place, object) {
+            (Place::Latest { .. }, Some(object)) => self.object_expiry(key, object, version.modified_ms),
+            (Place::Latest { is_alone: true }, None) => {
+                self.first(key, None, |rule| rule.marker_ends(version.modified_ms))
+            }
+            (Place::Latest { is_alone: false }, None) => None,
+            (Place::Noncurrent { since_ms, newer }, object) => {
+                self.first(key, object, |rule| rule.noncurrent_ends(since_ms, newer))
+            }
+        };
+        // The latest object is only hidden by a delete marker, so its lock does not matter.
+        let is_locked =
+            matches!(place, Place::Noncurrent { .. }) && check_removal(&version.lock, false, now_ms).is_err();
+        expiry.is_some_and(|expiry| expiry.at_ms <= now_ms) && !is_locked && !is_awaited(version.replication.state)
+    }
+
+    /// Returns how many noncurrent versions of a key have to be counted at most.
+    pub(crate) fn kept_max(&self) -> u32 {
+        self.rules.iter().filter_map(|rule| rule.noncurrent?.kept).max().unwrap_or(0)
+    }
+
+    /// Returns the prefixes below which versions can expire. None of them begins with another one.
+    pub fn version_prefixes(&self) -> Vec<String> {
+        self.prefixes(|rule| rule.expiration.is_some() || rule.noncurrent.is_some())
+    }
+
+    /// Returns the prefixes below which uploads can expire. None of them begins with another one.
+    pub fn upload_prefixes(&self) -> Vec<String> {
+        self.prefixes(|rule| rule.upload_days.is_some())
+    }
+
+    /// Returns the earliest expiry by a matching rule, where `end` is the time that a rule gives.
+    fn first(
+        &self,
+        key: &str,
+        object: Option<ObjectTraits<'_>>,
+        end: impl Fn(&LifecycleRule) -> Option<u64>,
+    ) -> Option<Expiry<'_>> {
+        let matching = self.rules.iter().filter(|rule| rule.enabled && rule.filter.matches(key, object));
+        let expiries = matching.filter_map(|rule| Some(Expiry { at_ms: end(rule)?, rule: &rule.id }));
+        expiries.min_by_key(|expiry| expiry.at_ms)
+    }
+
+    fn prefixes(&self, concerns: impl Fn(&LifecycleRule) -> bool) -> Vec<String> {
+        let rules = self.rules.iter().filter(|rule| rule.enabled && concerns(rule));
+        let mut prefixes: Vec<String> = rules.map(|rule| rule.filter.prefix.clone().unwrap_or_default()).collect();
+        prefixes.sort_unstable();
+        // In this order, a prefix is directly before those that begin with it.
+        prefixes.dedup_by(|later, kept| later.starts_with(kept.as_str()));
+        prefixes
+    }
+}
+
+impl LifecycleRule {
+    fn object_ends(&self, modified_ms: u64) -> Option<u64> {
+        match self.expiration? {
+            Expiration::Days(days) => Some(midnight_after(modified_ms, days)),
+            Expiration::Date(at_ms) => Some(at_ms),
+            Expiration::DeleteMarkers(_) => None,
+        }
+    }
+
+    /// Returns when a delete marker expires that is the only version of its key.
+    fn marker_ends(&self, modified_ms: u64) -> Option<u64> {
+        match self.expiration? {
+            Expiration::DeleteMarkers(wanted) => wanted.then_some(modified_ms),
+            Expiration::Days(_) | Expiration::Date(_) => self.object_ends(modified_ms),
+        }
+    }
+
+    fn noncurrent_ends(&self, since_ms: u64, newer: u32) -> Option<u64> {
+        let noncurrent = self.noncurrent?;
+        let is_kept = noncurrent.kept.is_some_and(|kept| newer < kept);
+        (!is_kept).then(|| midnight_after(since_ms, noncurrent.days))
+    }
+}
+
+impl LifecycleFilter {
+    /// `object` is `None` for delete markers and uploads, which have neither tags nor a size.
+    fn matches(&self, key: &str, object: Option<ObjectTraits<'_>>) -> bool {
+        let Self { form: _, prefix, tags, larger_than_bytes, smaller_than_bytes } = self;
+        let matches_traits = match object {
+            Some(object) => {
+                tags.iter().all(|tag| object.tags.contains(tag))
+                    && larger_than_bytes.is_none_or(|bound| object.bytes > bound)
+                    && smaller_than_bytes.is_none_or(|bound| object.bytes < bound)
+            }
+            None => tags.is_empty() && larger_than_bytes.is_none() && smaller_than_bytes.is_none(),
+        };
+        matches_traits && prefix.as_ref().is_none_or(|prefix| key.starts_with(prefix.as_str()))
+    }
+}
+
+/// For example, 3 days from the 15th, 10:30, is the 19th, 00:00.
+fn midnight_after(from_ms: u64, days: u32) -> u64 {
+    (from_ms / DAY_MS + u64::from(days) + 1) * DAY_MS
+}
+
+/// Whether replication still has to send the version, or has given up. Then this may be the only copy.
+fn is_awaited(state: ReplicationState) -> bool {
+    matches!(state, ReplicationState::Sent { rows: 1.., .. } | ReplicationState::Sent { dead_letters: 1.., .. })
+}
+
+// Records of lifecycle: when versions and uploads of a bucket expire (docs/s3/lifecycle.md).
+
+/// The rules of a bucket, stored so that they are returned as they were set.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Field, Record)]
+#[record("lifecycle record")]
+pub struct LifecycleRecord {
+    pub rules: Vec<LifecycleRule>,
+    pub small_objects: SmallObjects,
+}
+
+/// Which small objects Amazon S3 leaves in their storage class. There is only one class here, so it has no effect.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
+pub enum SmallObjects {
+    #[default]
+    #[tag(0)]
+    StayInEveryClass,
+    #[tag(1)]
+    VaryByClass,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Field)]
+pub struct LifecycleRule {
+    pub id: String,
+    pub enabled: bool,
+    pub filter: LifecycleFilter,
+    pub expiration: Option<Expiration>,
+    pub noncurrent: Option<NoncurrentExpiration>,
+    /// `AbortIncompleteMultipartUpload`: days since the upload began.
+    pub upload_days: Option<u32>,
+}
+
+/// All criteria that are given must match.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Field)]
+pub struct LifecycleFilter {
+    pub form: FilterForm,
+    pub prefix: Option<String>,
+    pub tags: Pairs,
+    pub larger_than_bytes: Option<u64>,
+    pub smaller_than_bytes: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
+pub enum FilterForm {
+    /// The first form: `Prefix` in the rule itself.
+    #[tag(0)]
+    OfRule,
+    /// `Filter`, with one criterion or none.
+    #[default]
+    #[tag(1)]
+    Filter,
+    /// `And` in the `Filter`.
+    #[tag(2)]
+    And,
+}
+
+/// For the latest version of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub enum Expiration {
+    #[tag(1)]
+    Days(u32),
+    /// Unix ms, always a midnight UTC.
+    #[tag(2)]
+    Date(u64),
+    /// `ExpiredObjectDeleteMarker`. `true` deletes only delete markers, as soon as their keys have no other versions;
+    /// `false` deletes nothing.
+    #[tag(3)]
+    DeleteMarkers(bool),
+}
+
+/// For versions that are not the latest of their key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub struct NoncurrentExpiration {
+    /// Days since the version stopped being the latest.
+    pub days: u32,
+    /// This many of the newest ones stay, whatever their age.
+    pub kept: Option<u32>,
+}
+
+/// Says in the system group that a bucket has or had rules.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
+#[record("lifecycle mark record")]
+pub struct LifecycleMarkRecord {
+    /// Changes with the rules.
+    pub clock: u64,
+}
+
+// Changes of lifecycle: the rules of a bucket, and the versions that they expire.
+
+/// Without rules, the record is removed.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct SetLifecycle {
+    pub bucket: BucketId,
+    pub lifecycle: LifecycleRecord,
+}
+
+/// Versions that seem to have expired, by key. `apply` checks the rules again.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct ExpireVersions {
+    pub bucket: BucketId,
+    pub versions: Vec<(String, VersionId)>,
+}
+
+#[cfg(test)]
+pub(crate) mod expiry_test;
+#[cfg(test)]
+mod lifecycle_test;

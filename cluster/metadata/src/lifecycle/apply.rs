@@ -1,0 +1,79 @@
+//! Lifecycle: the rules of a bucket, and the deletes that they ask for.
+//! Invariant: a version is deleted only if the current rules say so, and only if a client could delete it, too.
+
+use crate::apply::{Decision, Draft};
+use crate::bucket::draft::BucketDraft;
+use crate::error::Result;
+use crate::id::{BucketId, OwnerKey, RequestId, UserId, VersionId};
+use crate::key::SystemSpace;
+use crate::lifecycle::{ExpireVersions, LifecycleMarkRecord, LifecycleRecord, Place, SetLifecycle, query};
+use crate::object::VersionKind;
+use crate::object::apply::delete_object;
+use crate::object::command::{DeleteObject, VersionSelector, WriteCondition};
+use crate::outcome::{ObjectDeleted, Outcome, Refusal};
+
+/// Refused for a drive's bucket, whose trash and revisions have their own retention.
+pub(crate) fn set_rules(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetLifecycle) -> Decision<Outcome> {
+    let BucketDraft { draft, space, mut record, .. } = BucketDraft::open_objects(draft, owner, set.bucket)?;
+    record.has_lifecycle = !set.lifecycle.rules.is_empty();
+    match record.has_lifecycle {
+        true => draft.put(space.lifecycle(), &set.lifecycle),
+        false => draft.delete(space.lifecycle()),
+    }
+    draft.put(space.bucket(), &record);
+    Ok(Outcome::Done)
+}
+
+/// `has_changed`: the rules changed. The new clock makes the leader of the owner's group look at the bucket again.
+pub(crate) fn mark(draft: &mut Draft<'_>, user: UserId, bucket: BucketId, has_changed: bool) -> Decision<Outcome> {
+    let place = SystemSpace.lifecycle_bucket(user, bucket);
+    if has_changed || !draft.exists(&place)? {
+        let clock = draft.next_clock();
+        draft.put(place, &LifecycleMarkRecord { clock });
+    }
+    Ok(Outcome::Done)
+}
+
+pub(crate) fn expire_versions(draft: &mut Draft<'_>, owner: OwnerKey, expire: &ExpireVersions) -> Decision<Outcome> {
+    let mut bucket = BucketDraft::open_objects(draft, owner, expire.bucket)?;
+    // As in Amazon S3, delete markers that lifecycle makes are not replicated.
+    bucket.rules = None;
+    bucket.is_expiry = true;
+    let lifecycle: LifecycleRecord = bucket.draft.get(&bucket.space.lifecycle())?.unwrap_or_default();
+    let mut expired = Vec::with_capacity(expire.versions.len());
+    for (key, version) in &expire.versions {
+        expired.push(expire_version(&mut bucket, &lifecycle, key, *version)?);
+    }
+    bucket.close(None)?;
+    Ok(Outcome::ObjectsDeleted(expired))
+}
+
+fn expire_version(
+    bucket: &mut BucketDraft<'_, '_>,
+    lifecycle: &LifecycleRecord,
+    key: &str,
+    version: VersionId,
+) -> Result<Result<ObjectDeleted, Refusal>> {
+    let found = query::placed_version(bucket.draft.view(), bucket.space, key, version, lifecycle.kept_max())?;
+    let Some((record, place)) = found else {
+        return Ok(Err(Refusal::NoSuchVersion));
+    };
+    if !lifecycle.lets_go(key, &record, place, bucket.draft.time_ms) {
+        return Ok(Err(Refusal::PreconditionFailed));
+    }
+    let is_latest_object = matches!((place, &record.kind), (Place::Latest { .. }, VersionKind::Object(_)));
+    let delete = DeleteObject {
+        key: key.to_owned(),
+        // With versioning, the object stays behind a delete marker.
+        version: if is_latest_object { VersionSelector::Latest } else { VersionSelector::Id(version) },
+        condition: WriteCondition::None,
+        random: random_of(bucket.draft.request),
+    };
+    delete_object(bucket, &delete, false)
+}
+
+/// The end of a request id is random. Versions of one command differ by their clocks.
+fn random_of(RequestId(id): RequestId) -> u64 {
+    let [.., a, b, c, d, e, f, g, h] = id;
+    u64::from_be_bytes([a, b, c, d, e, f, g, h])
+}

@@ -1,0 +1,298 @@
+//! Tests of what lifecycle rules expire in `apply`, for each versioning state and with random histories.
+
+use std::collections::BTreeSet;
+
+use expect_test::{Expect, expect};
+use proptest::prelude::*;
+
+use crate::bucket::{BucketSetting, Versioning};
+use crate::id::{BucketId, UserId, VersionId};
+use crate::key::BucketSpace;
+use crate::lifecycle::{
+    DAY_MS, Expiration, ExpireVersions, LifecycleFilter, LifecycleRecord, LifecycleRule, NoncurrentExpiration,
+    SetLifecycle, query,
+};
+use crate::object::command::{DeleteObject, VersionSelector, WriteCondition};
+use crate::object::query::{ListVersions, ListedVersion};
+use crate::object::{self, VersionKind};
+use crate::outcome::{Outcome, Refusal};
+use crate::owner_change::OwnerChange;
+use crate::system_change::SystemChange;
+use crate::test_group::{TestGroup, owner};
+use crate::testing::put_object;
+
+const BUCKET: BucketId = BucketId(1);
+
+struct Bucket(TestGroup);
+
+impl Bucket {
+    fn new(versioning: Versioning) -> Self {
+        let mut group = TestGroup::new();
+        group.commit(OwnerChange::CreateBucket { name: "b".to_owned(), location: String::new() });
+        let mut bucket = Self(group);
+        bucket.set_versioning(versioning);
+        bucket
+    }
+
+    fn set_versioning(&mut self, versioning: Versioning) {
+        self.0.commit(OwnerChange::SetBucketSetting { bucket: BUCKET, setting: BucketSetting::Versioning(versioning) });
+    }
+
+    fn put(&mut self, key: &str) {
+        self.0.commit(OwnerChange::PutObject(put_object(BUCKET, key)));
+    }
+
+    fn delete(&mut self, key: &str, version: VersionSelector) {
+        let delete = DeleteObject { key: key.to_owned(), version, condition: WriteCondition::None, random: 0 };
+        self.0.commit(OwnerChange::DeleteObjects { bucket: BUCKET, deletes: vec![delete], bypass_governance: false });
+    }
+
+    fn set_rules(&mut self, rules: Vec<LifecycleRule>) {
+        let lifecycle = LifecycleRecord { rules, ..LifecycleRecord::default() };
+        let outcome = self.0.commit(OwnerChange::SetLifecycle(SetLifecycle { bucket: BUCKET, lifecycle }));
+        assert_eq!(outcome, Outcome::Done);
+    }
+
+    fn wait(&mut self, days: u64) {
+        self.0.time_ms += days * DAY_MS;
+    }
+
+    fn versions(&self) -> Vec<ListedVersion> {
+        let all = ListVersions { limit: usize::MAX, ..ListVersions::default() };
+        object::query::list_versions(&self.0.records, owner(), BUCKET, &all).unwrap().versions
+    }
+
+    /// Returns the expired versions, read page by page like the lifecycle keeper does.
+    fn expired(&self, page: usize) -> Vec<(String, VersionId)> {
+        let (space, mut expired) = (BucketSpace::new(owner(), BUCKET), Vec::new());
+        let mut list = ListVersions { limit: page, ..ListVersions::default() };
+        loop {
+            let page = query::expired_versions(&self.0.records, space, &list, self.0.time_ms).unwrap();
+            expired.extend(page.versions);
+            match page.next {
+                Some(next) => list.after = Some(next),
+                None => return expired,
+            }
+        }
+    }
+
+    fn expire(&mut self, versions: Vec<(String, VersionId)>) -> Vec<bool> {
+        let outcome = self.0.commit(OwnerChange::ExpireVersions(ExpireVersions { bucket: BUCKET, versions }));
+        self.0.check(&BTreeSet::new());
+        let Outcome::ObjectsDeleted(deleted) = outcome else { panic!("{outcome:?}") };
+        deleted.iter().map(Result::is_ok).collect()
+    }
+
+    /// Expires versions like the lifecycle keeper, until nothing is left to do, and returns the remaining ones.
+    fn pass(&mut self) -> String {
+        loop {
+            let expired = self.expired(2);
+            if !self.expire(expired).contains(&true) {
+                break;
+            }
+        }
+        let line = |listed: &ListedVersion| {
+            let what = if listed.record.kind == VersionKind::DeleteMarker { "marker" } else { "object" };
+            let null = if listed.record.is_null { " null" } else { "" };
+            format!("{} {what}{null}\n", listed.key)
+        };
+        self.versions().iter().map(line).collect()
+    }
+}
+
+fn rule(expiration: Option<Expiration>, noncurrent: Option<NoncurrentExpiration>) -> LifecycleRule {
+    LifecycleRule {
+        id: "r".to_owned(),
+        enabled: true,
+        filter: LifecycleFilter::default(),
+        expiration,
+        noncurrent,
+        upload_days: None,
+    }
+}
+
+#[test]
+fn an_object_goes_as_its_bucket_deletes() {
+    let check = |versioning, expected: Expect| {
+        let mut bucket = Bucket::new(Versioning::Never);
+        bucket.put("old");
+        bucket.set_versioning(versioning);
+        bucket.put("twice");
+        bucket.put("twice");
+        bucket.set_rules(vec![rule(Some(Expiration::Days(1)), None)]);
+        let before = bucket.versions();
+        bucket.wait(1);
+        bucket.pass();
+        assert_eq!(bucket.versions(), before, "the day ends at midnight");
+        bucket.wait(1);
+        bucket.put("young");
+        expected.assert_eq(&bucket.pass());
+    };
+    check(
+        Versioning::Never,
+        expect![[r#"
+            young object null
+        "#]],
+    );
+    check(
+        Versioning::Enabled,
+        expect![[r#"
+        old marker
+        old object null
+        twice marker
+        twice object
+        twice object
+        young object
+    "#]],
+    );
+    check(
+        Versioning::Suspended,
+        expect![[r#"
+        old marker null
+        twice marker null
+        young object null
+    "#]],
+    );
+}
+
+#[test]
+fn noncurrent_versions_and_what_is_left_of_a_key_go() {
+    let mut bucket = Bucket::new(Versioning::Enabled);
+    for _ in 0..4 {
+        bucket.put("kept");
+        bucket.put("deleted");
+    }
+    bucket.delete("deleted", VersionSelector::Latest);
+    let noncurrent = NoncurrentExpiration { days: 3, kept: Some(1) };
+    bucket.set_rules(vec![rule(Some(Expiration::DeleteMarkers(true)), Some(noncurrent))]);
+    bucket.wait(4);
+    expect![[r#"
+        deleted marker
+        deleted object
+        kept object
+        kept object
+    "#]]
+    .assert_eq(&bucket.pass());
+
+    bucket.set_rules(vec![rule(
+        Some(Expiration::DeleteMarkers(true)),
+        Some(NoncurrentExpiration { days: 3, kept: None }),
+    )]);
+    expect![[r#"
+        kept object
+    "#]]
+    .assert_eq(&bucket.pass());
+}
+
+#[test]
+fn what_was_written_meanwhile_stays() {
+    let mut bucket = Bucket::new(Versioning::Never);
+    bucket.put("k");
+    bucket.set_rules(vec![rule(Some(Expiration::Days(1)), None)]);
+    bucket.wait(2);
+    let proposed = bucket.expired(10);
+    assert_eq!(proposed.len(), 1);
+    bucket.put("k");
+    assert_eq!(bucket.expire(proposed.clone()), [false]);
+    assert_eq!(bucket.versions().len(), 1);
+
+    bucket.wait(2);
+    let proposed = bucket.expired(10);
+    bucket.set_rules(Vec::new());
+    assert_eq!(bucket.expire(proposed), [false], "the rules are gone");
+}
+
+#[test]
+fn a_drive_takes_no_rules_and_a_deleted_bucket_leaves_none() {
+    let mut group = TestGroup::new();
+    group.commit(OwnerChange::CreateTree { name: "root--drive".to_owned() });
+    let lifecycle = LifecycleRecord { rules: vec![rule(None, None)], ..LifecycleRecord::default() };
+    let outcome = group.commit(OwnerChange::SetLifecycle(SetLifecycle { bucket: BUCKET, lifecycle }));
+    assert_eq!(outcome, Outcome::Refused(Refusal::WrongBucketKind));
+
+    let mut bucket = Bucket::new(Versioning::Never);
+    bucket.set_rules(vec![rule(Some(Expiration::Days(1)), None)]);
+    assert!(query::lifecycle(&bucket.0.records, owner(), BUCKET).unwrap().is_some());
+    assert_eq!(bucket.0.commit(OwnerChange::DeleteBucket { bucket: BUCKET }), Outcome::Done);
+    assert_eq!(query::lifecycle(&bucket.0.records, owner(), BUCKET).unwrap(), None);
+}
+
+#[test]
+fn a_mark_changes_with_the_rules_only() {
+    let mut group = TestGroup::new();
+    let mut mark = |has_changed| {
+        group.commit_system(SystemChange::MarkLifecycle { user: UserId::ROOT, bucket: BUCKET, has_changed });
+        query::lifecycle_marks(&group.records).unwrap()
+    };
+    let first = mark(false);
+    assert_eq!((first.len(), mark(false)), (1, first.clone()));
+    assert_ne!(mark(true), first);
+}
+
+#[derive(Clone, Debug)]
+enum Step {
+    Put(usize),
+    Delete(usize),
+    Remove(usize),
+    Versioning(bool),
+    Wait(u64),
+}
+
+fn steps() -> impl Strategy<Value = Vec<Step>> {
+    let step = prop_oneof![
+        6 => (0..3usize).prop_map(Step::Put),
+        2 => (0..3usize).prop_map(Step::Delete),
+        1 => (0..9usize).prop_map(Step::Remove),
+        1 => any::<bool>().prop_map(Step::Versioning),
+        3 => (0..3u64).prop_map(Step::Wait),
+    ];
+    prop::collection::vec(step, 1..30)
+}
+
+fn rules() -> impl Strategy<Value = LifecycleRule> {
+    let expiration = prop_oneof![
+        (1..4u32).prop_map(Expiration::Days),
+        (0..9u64).prop_map(|day| Expiration::Date(day * DAY_MS)),
+        any::<bool>().prop_map(Expiration::DeleteMarkers),
+    ];
+    let noncurrent = (1..4u32, prop::option::of(1..4u32)).prop_map(|(days, kept)| NoncurrentExpiration { days, kept });
+    (prop::option::of(expiration), prop::option::of(noncurrent))
+        .prop_map(|(expiration, noncurrent)| rule(expiration, noncurrent))
+}
+
+proptest! {
+    /// The pages contain what `apply` expires, and at their ends at most some additional delete markers.
+    #[test]
+    fn pages_find_what_may_go(steps in steps(), rule in rules(), page in 1usize..6) {
+        const KEYS: [&str; 3] = ["a", "a/b", "b"];
+        let mut bucket = Bucket::new(Versioning::Enabled);
+        for step in steps {
+            match step {
+                Step::Put(key) => bucket.put(KEYS[key]),
+                Step::Delete(key) => bucket.delete(KEYS[key], VersionSelector::Latest),
+                Step::Remove(pick) => {
+                    if let Some(listed) = bucket.versions().get(pick) {
+                        bucket.delete(&listed.key, VersionSelector::Id(listed.record.version));
+                    }
+                }
+                Step::Versioning(on) => {
+                    bucket.set_versioning(if on { Versioning::Enabled } else { Versioning::Suspended });
+                }
+                Step::Wait(days) => bucket.wait(days),
+            }
+        }
+        bucket.set_rules(vec![rule]);
+        let found = bucket.expired(page);
+        let records = bucket.0.records.clone();
+        for ListedVersion { key, record, is_latest } in bucket.versions() {
+            let one = vec![(key.clone(), record.version)];
+            let is_found = found.contains(&one[0]);
+            let goes = bucket.expire(one) == [true];
+            // Each version is tested by itself.
+            bucket.0.records = records.clone();
+            bucket.0.reopen();
+            let is_latest_marker = is_latest && record.kind == VersionKind::DeleteMarker;
+            prop_assert!(is_found == goes || (is_found && is_latest_marker), "{key} {record:?}: found {is_found}");
+        }
+    }
+}

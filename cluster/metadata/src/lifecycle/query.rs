@@ -1,0 +1,118 @@
+//! Lifecycle of a bucket: its rules, and the versions that may have expired.
+
+use std::ops::ControlFlow;
+
+use onggi_storage_engine::format::Record;
+
+use crate::bucket::BucketRecord;
+use crate::error::Result;
+use crate::id::{BucketId, OwnerKey, UserId, VersionId};
+use crate::key::{self, BucketSpace, Key, SystemKey, SystemSpace};
+use crate::lifecycle::{LifecycleMarkRecord, LifecycleRecord, Place};
+use crate::object::command::VersionSelector;
+use crate::object::query::{ListVersions, VersionsAfter, list_versions, version};
+use crate::object::{VersionKind, VersionRecord};
+use crate::view::{KeyRange, MetadataView, record};
+
+/// `None`: the bucket has no rules.
+pub fn lifecycle(view: &dyn MetadataView, owner: OwnerKey, bucket: BucketId) -> Result<Option<LifecycleRecord>> {
+    record(view, &BucketSpace::new(owner, bucket).lifecycle())
+}
+
+/// Like `lifecycle`, for a caller that has the bucket's record: reads nothing if there are no rules.
+pub fn lifecycle_of(
+    view: &dyn MetadataView,
+    owner: OwnerKey,
+    bucket: &BucketRecord,
+) -> Result<Option<LifecycleRecord>> {
+    if bucket.has_lifecycle { lifecycle(view, owner, bucket.id) } else { Ok(None) }
+}
+
+/// Buckets that have or had rules, read from the system group.
+pub fn lifecycle_marks(view: &dyn MetadataView) -> Result<Vec<((UserId, BucketId), LifecycleMarkRecord)>> {
+    crate::replication::query::rows(view, &SystemSpace.lifecycle_buckets(), usize::MAX, |key, value| match key {
+        Key::System(SystemKey::LifecycleBucket { user, bucket }) => {
+            Ok(((user, bucket), LifecycleMarkRecord::from_bytes(value)?))
+        }
+        other => Err(key::out_of_place(&other)),
+    })
+}
+
+/// One step of a pass over the versions of a bucket.
+#[derive(Debug, Default, PartialEq)]
+pub struct ExpiredPage {
+    pub versions: Vec<(String, VersionId)>,
+    pub next: Option<VersionsAfter>,
+}
+
+/// The versions of one page that have expired by the rules.
+pub fn expired_versions(
+    view: &dyn MetadataView,
+    space: BucketSpace,
+    list: &ListVersions,
+    now_ms: u64,
+) -> Result<ExpiredPage> {
+    let Some(rules) = lifecycle(view, space.owner, space.bucket)? else {
+        return Ok(ExpiredPage::default());
+    };
+    let page = list_versions(view, space.owner, space.bucket, list)?;
+    let mut expired = Vec::new();
+    let mut newer: Option<(&str, u64, Place)> = None;
+    for (at, listed) in page.versions.iter().enumerate() {
+        let (key, record) = (listed.key.as_str(), &listed.record);
+        let place = match newer {
+            _ if listed.is_latest => {
+                // At the end of a page this is a guess, which `apply` checks.
+                let is_alone = page.versions.get(at + 1).is_none_or(|next| next.key != listed.key);
+                Some(Place::Latest { is_alone })
+            }
+            Some((of, written_ms, place)) if of == key => Some(place.behind(written_ms)),
+            _ => placed_version(view, space, key, record.version, rules.kept_max())?.map(|(_, place)| place),
+        };
+        let Some(place) = place else { continue };
+        if rules.lets_go(key, record, place, now_ms) {
+            expired.push((listed.key.clone(), record.version));
+        }
+        newer = Some((key, record.modified_ms, place));
+    }
+    Ok(ExpiredPage { versions: expired, next: page.next })
+}
+
+/// A version and its place. Newer noncurrent versions are counted only until there are more than `newer_max`.
+pub(crate) fn placed_version(
+    view: &dyn MetadataView,
+    space: BucketSpace,
+    key: &str,
+    id: VersionId,
+    newer_max: u32,
+) -> Result<Option<(VersionRecord, Place)>> {
+    let Some((found, is_latest)) = version(view, space.owner, space.bucket, key, VersionSelector::Id(id))? else {
+        return Ok(None);
+    };
+    let others = space.versions_of(key);
+    if is_latest {
+        // A delete marker is itself among `others`.
+        let itself = usize::from(found.kind == VersionKind::DeleteMarker);
+        let is_alone = modified_upwards(view, &others, itself + 1)?.len() == itself;
+        return Ok(Some((found, Place::Latest { is_alone })));
+    }
+    // Newer versions have lesser keys.
+    let newer = KeyRange { from: others.from, to: space.version(key, id) };
+    let object: Option<VersionRecord> = record(view, &space.object(key))?;
+    let latest_among_them = usize::from(object.is_none());
+    let newer = modified_upwards(view, &newer, newer_max as usize + latest_among_them + 1)?;
+    let behind = newer.first().copied().or(object.map(|object| object.modified_ms));
+    let since_ms = behind.unwrap_or(found.modified_ms);
+    let newer = u32::try_from(newer.len().saturating_sub(latest_among_them)).unwrap_or(u32::MAX);
+    Ok(Some((found, Place::Noncurrent { since_ms, newer })))
+}
+
+/// The times at which versions were written, the oldest first.
+fn modified_upwards(view: &dyn MetadataView, range: &KeyRange, limit: usize) -> Result<Vec<u64>> {
+    let mut modified = Vec::new();
+    view.scan_reverse(range.bounds(), &mut |_, value| {
+        modified.push(VersionRecord::from_bytes(value).map(|version| version.modified_ms));
+        if modified.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    Ok(modified.into_iter().collect::<Result<_, _>>()?)
+}

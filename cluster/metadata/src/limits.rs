@@ -1,0 +1,385 @@
+//! Limits: the maximum length of every stored text, in one table.
+//! Owns: the numbers, and the check of a whole command, which the services do for each one. An API can check a text
+//! earlier, to answer with an error of its own protocol.
+//! Invariant: each text of each command has a row, and records are changed only by commands. Nothing is checked on
+//! reading, so longer texts from an older release can still be read.
+
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
+use super::command::Change;
+use crate::field::Field;
+use crate::membership::text::{HOST_PORT_BYTES_MAX, ZONE_CHARS_MAX};
+
+pub const USER_NAME_CHARACTERS: usize = 64;
+/// Purpose of a key, a sign-in or an app password, as an operator or user describes it.
+pub const DESCRIPTION_BYTES: usize = 256;
+/// Names of devices and of OAuth clients.
+pub const CLIENT_NAME_CHARACTERS: usize = 100;
+/// Of one account, which reads all of them to create another.
+pub const IAM_USERS: usize = 5_000;
+pub const IAM_POLICIES: usize = 100;
+/// Groups of an IAM user and policies attached to it, together.
+pub const IAM_LINKS: usize = 20;
+/// As on AWS, where each version can have 6,144 characters.
+pub const IAM_POLICY_VERSIONS: usize = 5;
+pub const IAM_VERSIONS_BYTES: usize = 32 << 10;
+/// Limit for all policies of an IAM user together, and for that of a limited key.
+pub const IAM_POLICY_BYTES: usize = 20 << 10;
+pub const IAM_NAME_BYTES: usize = 128;
+pub const IAM_PATH_BYTES: usize = 512;
+pub const REDIRECT_URI_BYTES: usize = 2000;
+pub const ACCESS_KEY_BYTES: usize = 128;
+pub const SECRET_KEY_BYTES: usize = 256;
+/// Argon2id as a PHC string.
+pub const PASSWORD_HASH_BYTES: usize = 256;
+pub const REGION_NAME_BYTES: usize = 63;
+pub const HOST_PORT_BYTES: usize = HOST_PORT_BYTES_MAX;
+pub const REGION_URLS: usize = 64;
+pub const ZONE_CHARACTERS: usize = ZONE_CHARS_MAX;
+pub const RELEASE_CHARACTERS: usize = 64;
+pub const NOTIFICATION_TARGET_NAME_BYTES: usize = 64;
+
+pub const BUCKET_NAME_BYTES: usize = 63;
+/// Names of regions of Amazon S3 are a quarter as long.
+pub const LOCATION_BYTES: usize = 128;
+/// "General purpose bucket quotas" (Amazon S3 User Guide).
+pub const BUCKETS_PER_USER: usize = 10_000;
+/// "Creating object key names" (Amazon S3 User Guide).
+pub const OBJECT_KEY_BYTES: usize = 1024;
+/// `x-amz-client-token`.
+pub const CLIENT_TOKEN_BYTES: usize = 64;
+/// Names and values of `x-amz-meta-*` together ("User-defined object metadata").
+pub const USER_METADATA_BYTES: usize = 2048;
+/// `Content-Type`, and `mime_type` of a file.
+pub const MEDIA_TYPE_BYTES: usize = 1024;
+/// Limit for each other header that is returned with an object. Amazon S3 accepts 8 KB of headers in total.
+pub const STORED_HEADER_BYTES: usize = 8 << 10;
+pub const OBJECT_TAGS: usize = 10;
+pub const BUCKET_TAGS: usize = 50;
+pub const TAG_KEY_CHARACTERS: usize = 128;
+pub const TAG_VALUE_CHARACTERS: usize = 256;
+pub const RULE_ID_CHARACTERS: usize = 255;
+pub const BUCKET_POLICY_BYTES: usize = 20 << 10;
+/// Limit for the document that a client sends.
+pub const CORS_BYTES: usize = 64 << 10;
+
+/// Names of files and folders.
+pub const ENTRY_NAME_BYTES: usize = 255;
+pub const ENTRY_PATH_BYTES: usize = 4096;
+pub const REVISION_LABEL_CHARACTERS: usize = 200;
+
+/// Error messages of other regions and notification targets. Longer ones are cut.
+pub const FOREIGN_PROBLEM_BYTES: usize = 4096;
+
+struct Row {
+    /// Subject of the message "… is too long".
+    what: &'static str,
+    bytes: usize,
+    /// `Struct.field` or `Variant.field` of commands. A list counts as a whole.
+    fields: &'static [&'static str],
+}
+
+const fn row(what: &'static str, bytes: usize, fields: &'static [&'static str]) -> Row {
+    Row { what, bytes, fields }
+}
+
+/// UTF-8 has up to four bytes per character.
+const fn characters(count: usize) -> usize {
+    4 * count
+}
+
+const fn tags(count: usize) -> usize {
+    count * characters(TAG_KEY_CHARACTERS + TAG_VALUE_CHARACTERS)
+}
+
+/// Number of bytes that sealing may add to a secret (`secret_box`).
+const SEAL_BYTES: usize = 64;
+
+static TABLE: &[Row] = &[
+    row("the name of the cluster", 64, &["InitializeCluster.cluster_name"]),
+    row("the user name", characters(USER_NAME_CHARACTERS), &["CreateUser.name", "MirroredUser.name"]),
+    row(
+        "the access key",
+        ACCESS_KEY_BYTES,
+        &["AccessKeyRecord.access_key", "UpdateAccessKey.access_key", "DeleteAccessKey.access_key"],
+    ),
+    row("the description", DESCRIPTION_BYTES, &["AccessKeyRecord.description"]),
+    row(
+        "the name of the IAM user or policy",
+        IAM_NAME_BYTES,
+        &[
+            "ChangeIamUser.name",
+            "Create.id",
+            "IamUser",
+            "IamPolicy.name",
+            "DeletePolicy.policy",
+            "ManagedPolicy.version",
+            "SetDefaultVersion.version",
+            "Link.to",
+            "Unlink.from",
+        ],
+    ),
+    row("the path of the IAM user", IAM_PATH_BYTES, &["Create.path"]),
+    row(
+        "the policy",
+        IAM_POLICY_BYTES,
+        &["Policy", "IamPolicy.document", "Role.trust", "SetTrust.trust", "AddVersion.document"],
+    ),
+    row("the description of the role", characters(1000), &["Create.description"]),
+    row("the secret key", SECRET_KEY_BYTES + SEAL_BYTES, &["AccessKeyRecord.sealed_secret"]),
+    row(
+        "the hash of the password",
+        PASSWORD_HASH_BYTES,
+        &["PasswordHash.phc", "LinkRecord.password", "LinkUpdate.password"],
+    ),
+    row("the name of the sign-in", characters(CLIENT_NAME_CHARACTERS), &["GrantRecord.name", "GrantRecord.client"]),
+    row("the redirect URI", REDIRECT_URI_BYTES, &["CodeTerms.redirect_uri"]),
+    row("the address of the node", HOST_PORT_BYTES, &["NodeAddresses.peer", "NodeAddresses.web", "NodeAddresses.s3"]),
+    row("the zone", characters(ZONE_CHARACTERS), &["NewNode.zone", "NodeUpdate.zone", "CreateJoinToken.zone"]),
+    row("the release", characters(RELEASE_CHARACTERS), &["NewNode.release", "NodeUpdate.release"]),
+    row(
+        "the certificate authority",
+        64 << 10,
+        &["AuthorityRecord.certificate", "AuthorityRecord.sealed_key", "NewRegion.authority"],
+    ),
+    row(
+        "the name of the region",
+        REGION_NAME_BYTES,
+        &[
+            "NewRegion.name",
+            "UpdateRegion.name",
+            "RemoveRegion.name",
+            "AgreeAccounts.region",
+            "ReportAccounts.region",
+            "Destination.region",
+        ],
+    ),
+    row("the list of the region's addresses", REGION_URLS * (HOST_PORT_BYTES + 9), &["NewRegion.urls"]),
+    row(
+        "the name of the notification target",
+        NOTIFICATION_TARGET_NAME_BYTES,
+        &["NotificationTargetRecord.name", "RemoveNotificationTarget.name", "SettleEvents.target"],
+    ),
+    row("the address of the notification target", 2048, &["NotificationTargetRecord.url"]),
+    row("the token of the notification target", 4096 + SEAL_BYTES, &["NotificationTargetRecord.sealed_token"]),
+    row(
+        "the problem",
+        FOREIGN_PROBLEM_BYTES,
+        &[
+            "AccountsReport.refusal",
+            "SettleOutbox.refusal",
+            "GivenUp.reason",
+            "SettleEvents.problem",
+            "UnsettledRecord.problem",
+        ],
+    ),
+    // A hundred users, each with a reason.
+    row("the list of users that were left out", 256 << 10, &["AccountsReport.left_out"]),
+    row(
+        "the name of the bucket",
+        BUCKET_NAME_BYTES,
+        &[
+            "ReserveBucketName.name",
+            "ConfirmBucketName.name",
+            "ReleaseBucketName.name",
+            "CreateBucket.name",
+            "CreateLockedBucket.name",
+            "CreateTree.name",
+            "Destination.bucket",
+        ],
+    ),
+    row(
+        "the location constraint",
+        LOCATION_BYTES,
+        &["ReserveBucketName.location", "CreateBucket.location", "CreateLockedBucket.location"],
+    ),
+    row(
+        "the key",
+        OBJECT_KEY_BYTES,
+        &[
+            "PutObject.key",
+            "CopyObject.source_key",
+            "CopyObject.key",
+            "RenameObject.source",
+            "RenameObject.target",
+            "RenameObjectOnce.source",
+            "RenameObjectOnce.target",
+            "DeleteObject.key",
+            "SetObjectTags.key",
+            "SetRetention.key",
+            "SetLegalHold.key",
+            "CreateUpload.key",
+            "CreateUploadBy.key",
+            "CreateUploadWith.key",
+            "SetObjectAcl.key",
+            "PutPart.key",
+            "CompleteUpload.key",
+            "AbortUpload.key",
+            "CompleteFile.key",
+            "Replica.key",
+            "SetReplicaTags.key",
+        ],
+    ),
+    row("the client token", CLIENT_TOKEN_BYTES, &["RenameObjectOnce.token"]),
+    row("the list of versions", 1000 * OBJECT_KEY_BYTES, &["ExpireVersions.versions"]),
+    row("the prefix", OBJECT_KEY_BYTES, &["LifecycleFilter.prefix", "RuleFilter.prefix", "NotificationRule.prefix"]),
+    row("the suffix", OBJECT_KEY_BYTES, &["NotificationRule.suffix"]),
+    row("the media type", MEDIA_TYPE_BYTES, &["ObjectHeaders.content_type"]),
+    row(
+        "a header that is kept with the object",
+        STORED_HEADER_BYTES,
+        &[
+            "ObjectHeaders.content_encoding",
+            "ObjectHeaders.content_language",
+            "ObjectHeaders.content_disposition",
+            "ObjectHeaders.cache_control",
+            "ObjectHeaders.expires",
+            "ObjectHeaders.website_redirect_location",
+        ],
+    ),
+    row("the user metadata", USER_METADATA_BYTES, &["ObjectHeaders.user_metadata"]),
+    row("the checksum", 64, &["Checksum.value"]),
+    row(
+        "the set of tags",
+        tags(OBJECT_TAGS),
+        &[
+            "PutObject.tags",
+            "CopyObject.tags",
+            "SetObjectTags.tags",
+            "CreateUpload.tags",
+            "CreateUploadBy.tags",
+            "CreateUploadWith.tags",
+            "NewFile.tags",
+            "ReplicaObject.tags",
+            "ReplicaTags.tags",
+        ],
+    ),
+    row(
+        "the set of tags",
+        tags(BUCKET_TAGS),
+        &[
+            "BucketSetting.Tags",
+            "ChangeBucketTags.set",
+            "ChangeBucketTags.remove",
+            "Create.tags",
+            "Tag.set",
+            "Tag.remove",
+            "MirroredSettings.tags",
+            "LifecycleFilter.tags",
+            "RuleFilter.tags",
+        ],
+    ),
+    // In canonical form, a document is longer than what was sent.
+    row("the CORS configuration", 8 * CORS_BYTES, &["BucketSetting.Cors", "MirroredSettings.cors"]),
+    row("the bucket policy", BUCKET_POLICY_BYTES, &["BucketSetting.Policy", "MirroredSettings.policy"]),
+    row(
+        "the id of the rule",
+        characters(RULE_ID_CHARACTERS),
+        &["LifecycleRule.id", "NotificationRule.id", "ReplicationRule.id"],
+    ),
+    row("the website configuration", 64 << 10, &["BucketSetting.Website"]),
+    row("the target bucket", BUCKET_NAME_BYTES, &["LogTarget.bucket"]),
+    row("the target prefix", OBJECT_KEY_BYTES / 2, &["LogTarget.prefix"]),
+    row("the ARN of the notification target", 256, &["NotificationRule.arn"]),
+    row("the list of events", 1024, &["NotificationRule.events"]),
+    row("the role", 2048, &["SetReplication.role"]),
+    row("the account", 64, &["ReplicationRule.account"]),
+    row("the storage class", 64, &["ReplicationRule.storage_class"]),
+    // The folded form of a name may be longer than the name.
+    row("the name", 4 * ENTRY_NAME_BYTES, &["EntryName.name", "EntryName.key", "ComparisonRecord.after"]),
+    row("the label", characters(REVISION_LABEL_CHARACTERS), &["MarkRevision.label"]),
+    // For a member of a shared folder, it includes the user name.
+    row(
+        "the name of the device",
+        characters(CLIENT_NAME_CHARACTERS + USER_NAME_CHARACTERS + 3),
+        &["Author.device", "ReleaseDevice.device"],
+    ),
+    row("the details of the upload", 64 << 10, &["CreateSession.details"]),
+    row("the position to continue at", 4096, &["ClearBucket.from"]),
+    // One hash for each 4 MiB of the piece.
+    row("the hashes of the piece", 1 << 20, &["AppendSession.state"]),
+];
+
+/// Limit for a field without a row.
+const UNLISTED_BYTES: usize = 128 << 10;
+
+static ROWS: LazyLock<HashMap<&'static str, &'static Row>> =
+    LazyLock::new(|| TABLE.iter().flat_map(|row| row.fields.iter().map(move |field| (*field, row))).collect());
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{what} is too long: it has {bytes} bytes, and the limit is {bytes_max}")]
+pub struct TooLong {
+    /// Name of the field, as in the table.
+    pub field: &'static str,
+    what: &'static str,
+    bytes: usize,
+    bytes_max: usize,
+}
+
+/// Checks the length of one text. `field` is its name in the table.
+pub fn check_text(field: &'static str, bytes: usize) -> Result<(), TooLong> {
+    // A field without a row has a limit, too. A test ensures that there is none.
+    let (what, bytes_max) = ROWS.get(field).map_or((field, UNLISTED_BYTES), |row| (row.what, row.bytes));
+    match bytes <= bytes_max {
+        true => Ok(()),
+        false => Err(TooLong { field, what, bytes, bytes_max }),
+    }
+}
+
+/// Checks all texts of a change, and returns the first one that is too long.
+pub fn check_change(change: &Change) -> Result<(), TooLong> {
+    let mut checked = Ok(());
+    change.visit_texts("", &mut |field, bytes| {
+        if checked.is_ok() {
+            checked = check_text(field, bytes);
+        }
+    });
+    checked
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::command::Command;
+    use crate::field::Sample as _;
+    use crate::system_change::SystemChange;
+
+    #[test]
+    fn every_text_of_every_command_has_one_row() {
+        let mut met = BTreeSet::new();
+        for command in Command::samples() {
+            command.visit_texts("", &mut |field, _| {
+                met.insert(field);
+            });
+            assert_eq!(check_change(&command.change), Ok(()));
+        }
+        let rows: Vec<_> = TABLE.iter().flat_map(|row| row.fields).copied().collect();
+        let listed: BTreeSet<_> = rows.iter().copied().collect();
+        assert_eq!(rows.len(), listed.len(), "a field has two rows");
+        assert_eq!(met.difference(&listed).collect::<Vec<_>>(), Vec::<&&str>::new(), "without a row");
+    }
+
+    #[test]
+    fn what_is_longer_is_refused_and_told_why() {
+        for row in TABLE {
+            for field in row.fields {
+                assert_eq!(check_text(field, row.bytes), Ok(()));
+                assert!(check_text(field, row.bytes + 1).is_err());
+            }
+        }
+        let change = |location: usize| {
+            let (name, owner) = ("photos".to_owned(), crate::id::UserId(2));
+            let location = "x".repeat(location);
+            Change::System(SystemChange::ReserveBucketName { name, owner, location, object_lock: false })
+        };
+        assert_eq!(check_change(&change(LOCATION_BYTES)), Ok(()));
+        let refused = check_change(&change(4 << 20)).unwrap_err();
+        assert_eq!(
+            refused.to_string(),
+            "the location constraint is too long: it has 4194304 bytes, and the limit is 128"
+        );
+    }
+}

@@ -1,0 +1,296 @@
+//! Nodes: how they become members, change and leave.
+//! Invariant: a number and a disk belong together for ever; neither is given to another. A node's host never changes,
+//! and all nodes of a host are in one zone.
+
+use std::collections::BTreeSet;
+
+use onggi_storage_engine::format::Level;
+
+use crate::apply::{Decision, Draft};
+use crate::id::{DiskId, GroupId, HostId, NodeId, TokenId};
+use crate::key::SystemSpace;
+use crate::membership::{
+    AuthorityRecord, HOSTS_MIN, JoinTokenRecord, LevelsRecord, NewNode, NodeAddresses, NodeRecord, NodeState,
+    NodeUpdate, query,
+};
+use crate::outcome::{Outcome, Refusal};
+use crate::volume;
+
+pub(crate) fn register_founder(draft: &mut Draft<'_>, founder: &NewNode) -> Decision<Outcome> {
+    match node_of_disk(draft, &founder.disk)? {
+        Some(node) => return Ok(Outcome::NodeAdmitted { node }),
+        None if last_node(draft)?.is_some() => return Err(Refusal::FounderKnown.into()),
+        None => {}
+    }
+    let host = HostId::begun_by(NodeId::FOUNDER);
+    put_new(draft, NodeId::FOUNDER, Place { host, zone: founder.zone.clone() }, founder);
+    Ok(Outcome::NodeAdmitted { node: NodeId::FOUNDER })
+}
+
+pub(crate) fn admit_node(draft: &mut Draft<'_>, token: TokenId, new: &NewNode) -> Decision<Outcome> {
+    let token = standing_token(draft, token)?;
+    if let Some(node) = node_of_disk(draft, &new.disk)? {
+        // The node joined before, but the answer was lost, or the node crashed.
+        let is_same_join = token.used_by == Some(node) && member(draft, node)?.state != NodeState::Removed;
+        return if is_same_join { Ok(Outcome::NodeAdmitted { node }) } else { Err(Refusal::DiskKnown { node }.into()) };
+    }
+    // Before there is a founder, there is no cluster to join.
+    let NodeId(last) = last_node(draft)?.ok_or(Refusal::NoSuchNode)?;
+    let node = NodeId(last + 1);
+    let zone = token.zone.clone().unwrap_or_else(|| new.zone.clone());
+    use_up(draft, token, node)?;
+    put_new(draft, node, Place { host: HostId::begun_by(node), zone }, new);
+    Ok(Outcome::NodeAdmitted { node })
+}
+
+/// Needs no token: the caller holds the certificate of a member.
+pub(crate) fn admit_disk(draft: &mut Draft<'_>, beside: NodeId, new: &NewNode) -> Decision<Outcome> {
+    let NodeRecord { host, zone, state, .. } = member(draft, beside)?;
+    if let Some(node) = node_of_disk(draft, &new.disk)? {
+        let known = member(draft, node)?;
+        let is_same_admission = known.host == host && known.state != NodeState::Removed;
+        return if is_same_admission {
+            Ok(Outcome::NodeAdmitted { node })
+        } else {
+            Err(Refusal::DiskKnown { node }.into())
+        };
+    }
+    if state == NodeState::Removed {
+        return Err(Refusal::NodeRemoved.into());
+    }
+    let NodeId(last) = last_node(draft)?.ok_or(Refusal::NoSuchNode)?;
+    let node = NodeId(last + 1);
+    put_new(draft, node, Place { host, zone }, new);
+    Ok(Outcome::NodeAdmitted { node })
+}
+
+pub(crate) fn update_node(draft: &mut Draft<'_>, node: NodeId, update_node: &NodeUpdate) -> Decision<Outcome> {
+    let record = member(draft, node)?;
+    let host = record.host;
+    update_all(draft, vec![record], update_node)?;
+    if let Some(zone) = &update_node.zone {
+        let others = query::nodes(draft.view())?.into_iter().filter(|other| other.host == host && other.node != node);
+        for other in others {
+            draft.put(SystemSpace.node(other.node), &NodeRecord { zone: zone.clone(), ..other });
+        }
+    }
+    Ok(Outcome::Done)
+}
+
+pub(crate) fn update_host(draft: &mut Draft<'_>, host: HostId, update_node: &NodeUpdate) -> Decision<Outcome> {
+    let nodes = query::nodes(draft.view())?;
+    let here: Vec<NodeRecord> =
+        nodes.into_iter().filter(|record| record.host == host && record.state != NodeState::Removed).collect();
+    if here.is_empty() {
+        return Err(Refusal::NoSuchNode.into());
+    }
+    update_all(draft, here, update_node)?;
+    Ok(Outcome::Done)
+}
+
+fn update_all(draft: &mut Draft<'_>, records: Vec<NodeRecord>, update_node: &NodeUpdate) -> Decision<()> {
+    if records.iter().any(|record| record.state == NodeState::Removed) {
+        return Err(Refusal::NodeRemoved.into());
+    }
+    if let Some(state) = update_node.state {
+        check_leaving(draft, &records, state)?;
+    }
+    for mut record in records {
+        if let Some(NodeAddresses { peer, web, s3 }) = update_node.addresses.clone() {
+            (record.peer_address, record.web_address, record.s3_address) = (peer, web, s3);
+        }
+        record.state = update_node.state.unwrap_or(record.state);
+        record.zone = update_node.zone.clone().unwrap_or(record.zone);
+        record.weight = update_node.weight.unwrap_or(record.weight);
+        record.release = update_node.release.clone().unwrap_or(record.release);
+        draft.put(SystemSpace.node(record.node), &record);
+    }
+    if update_node.state == Some(NodeState::Removed) { members_left(draft) } else { Ok(()) }
+}
+
+/// Refused if the remaining hosts, or disks, could not hold all replicas. Decided here, because two drains could race.
+fn check_leaving(draft: &Draft<'_>, leaving: &[NodeRecord], state: NodeState) -> Decision<()> {
+    if state == NodeState::Active || leaving.iter().all(|record| record.state == state) {
+        return Ok(());
+    }
+    let leaves = |node: &NodeId| leaving.iter().any(|record| record.node == *node);
+    let groups = query::groups(draft.view())?;
+    if leaving.iter().any(|record| record.state == NodeState::Active) {
+        let nodes = query::nodes(draft.view())?;
+        let takes_replicas = |node: &NodeRecord| node.state == NodeState::Active && node.weight > 0;
+        let others: Vec<&NodeRecord> =
+            nodes.iter().filter(|other| takes_replicas(other) && !leaves(&other.node)).collect();
+        let places = places(&nodes.iter().collect::<Vec<_>>(), &others);
+        // The system group adapts its number of voters to the number of hosts.
+        let of_owners = groups.iter().filter(|group| group.group != GroupId::SYSTEM);
+        let copies = of_owners.map(|group| group.voters.len().max(group.target.len())).max().unwrap_or(0);
+        // The groups of a machine with two disks can go back to one.
+        let copies = if copies <= 2 { 1 } else { copies };
+        let copies = copies.max(volume::units_needed(&volume::volumes(draft.view())?));
+        if places < copies {
+            return Err(Refusal::TooFewNodes { needed: u32::try_from(copies).unwrap_or(u32::MAX) }.into());
+        }
+    }
+    if state != NodeState::Removed {
+        return Ok(());
+    }
+    let held = groups.iter().filter(|group| group.nodes().iter().any(leaves));
+    match u32::try_from(held.count()).unwrap_or(u32::MAX) {
+        0 => {}
+        groups => return Err(Refusal::NodeHoldsGroups { groups }.into()),
+    }
+    match volume::held_by(draft, &leaving.iter().map(|record| record.node).collect())? {
+        0 => Ok(()),
+        volumes => Err(Refusal::NodeHoldsVolumes { volumes }.into()),
+    }
+}
+
+/// Returns how many replicas of a group fit on `others`: one on each host, or on each disk of a host while there are
+/// few hosts.
+pub(crate) fn places(nodes: &[&NodeRecord], others: &[&NodeRecord]) -> usize {
+    let members = nodes.iter().filter(|node| node.state != NodeState::Removed);
+    let hosts: BTreeSet<HostId> = others.iter().map(|other| other.host).collect();
+    if members.map(|node| node.host).collect::<BTreeSet<_>>().len() >= HOSTS_MIN {
+        return hosts.len();
+    }
+    let disks = |host: &HostId| others.iter().filter(|other| other.host == *host).count();
+    hosts.iter().map(disks).max().unwrap_or(0)
+}
+
+fn member(draft: &Draft<'_>, node: NodeId) -> Decision<NodeRecord> {
+    Ok(draft.get(&SystemSpace.node(node))?.ok_or(Refusal::NoSuchNode)?)
+}
+
+fn node_of_disk(draft: &Draft<'_>, disk: &DiskId) -> Decision<Option<NodeId>> {
+    Ok(draft.get(&SystemSpace.node_disk(disk))?)
+}
+
+/// Node records are never deleted, so the number after the last one was never used.
+fn last_node(draft: &Draft<'_>) -> Decision<Option<NodeId>> {
+    Ok(query::last_node(draft.view())?.map(|record| record.node))
+}
+
+struct Place {
+    host: HostId,
+    zone: String,
+}
+
+fn put_new(draft: &mut Draft<'_>, node: NodeId, place: Place, new: &NewNode) {
+    let NodeAddresses { peer, web, s3 } = new.addresses.clone();
+    let Place { host, zone } = place;
+    let record = NodeRecord {
+        node,
+        host,
+        disk: new.disk,
+        peer_address: peer,
+        web_address: web,
+        s3_address: s3,
+        zone,
+        weight: new.weight,
+        state: NodeState::Active,
+        joined_ms: draft.time_ms,
+        release: new.release.clone(),
+    };
+    draft.put(SystemSpace.node(node), &record);
+    draft.put(SystemSpace.node_disk(&new.disk), &node);
+}
+
+// Join tokens: each admits one node, until it expires.
+
+/// How long an expired token stays listed, so that an operator can see what became of it.
+const KEPT_MS: u64 = 7 * 24 * 60 * 60 * 1000;
+
+pub(crate) fn create_token(
+    draft: &mut Draft<'_>,
+    token: TokenId,
+    expires_ms: u64,
+    zone: Option<&String>,
+) -> Decision<Outcome> {
+    if draft.exists(&SystemSpace.join_token(token))? {
+        return Err(Refusal::TokenExists.into());
+    }
+    forget_old(draft)?;
+    let created_ms = draft.time_ms;
+    let record = JoinTokenRecord { token, created_ms, expires_ms, zone: zone.cloned(), used_by: None };
+    draft.put(SystemSpace.join_token(token), &record);
+    Ok(Outcome::Done)
+}
+
+pub(crate) fn revoke_token(draft: &mut Draft<'_>, token: TokenId) -> Decision<Outcome> {
+    match standing_token(draft, token)?.used_by {
+        Some(by) => Err(Refusal::TokenUsed { by }.into()),
+        None => {
+            draft.delete(SystemSpace.join_token(token));
+            Ok(Outcome::Done)
+        }
+    }
+}
+
+pub(crate) fn standing_token(draft: &Draft<'_>, token: TokenId) -> Decision<JoinTokenRecord> {
+    Ok(draft.get(&SystemSpace.join_token(token))?.ok_or(Refusal::NoSuchToken)?)
+}
+
+/// Refused if the token was used or has expired.
+pub(crate) fn use_up(draft: &mut Draft<'_>, token: JoinTokenRecord, node: NodeId) -> Decision<()> {
+    if let Some(by) = token.used_by {
+        return Err(Refusal::TokenUsed { by }.into());
+    }
+    if token.expires_ms <= draft.time_ms {
+        return Err(Refusal::TokenExpired.into());
+    }
+    draft.put(SystemSpace.join_token(token.token), &JoinTokenRecord { used_by: Some(node), ..token });
+    Ok(())
+}
+
+fn forget_old(draft: &mut Draft<'_>) -> Decision<()> {
+    let forgotten_before = draft.time_ms.saturating_sub(KEPT_MS);
+    for token in query::join_tokens(draft.view())? {
+        if token.expires_ms < forgotten_before {
+            draft.delete(SystemSpace.join_token(token.token));
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn report_level(draft: &mut Draft<'_>, node: NodeId, newest: Level) -> Decision<Outcome> {
+    let member = query::node(draft.view(), node)?.ok_or(Refusal::NoSuchNode)?;
+    if member.state == NodeState::Removed {
+        return Err(Refusal::NodeRemoved.into());
+    }
+    let mut levels: LevelsRecord = draft.get(&SystemSpace.levels())?.unwrap_or_default();
+    levels.nodes.retain(|(other, _)| *other != node);
+    levels.nodes.push((node, newest));
+    levels.nodes.sort();
+    settle_level(draft, levels)?;
+    Ok(Outcome::Done)
+}
+
+// Levels: the cluster's format level, which rises when all members can write a newer one
+// (docs/internals/data-layout.md).
+// Invariant: when the level is raised, every member can write it, by its last report; it is never lowered.
+
+/// Called after a member was removed, which may have held the level back.
+pub(crate) fn members_left(draft: &mut Draft<'_>) -> Decision<()> {
+    match draft.get(&SystemSpace.levels())? {
+        Some(levels) => settle_level(draft, levels),
+        None => Ok(()),
+    }
+}
+
+fn settle_level(draft: &mut Draft<'_>, mut levels: LevelsRecord) -> Decision<()> {
+    let nodes = query::nodes(draft.view())?.into_iter().filter(|record| record.state != NodeState::Removed);
+    let members: BTreeSet<NodeId> = nodes.map(|record| record.node).collect();
+    levels.nodes.retain(|(node, _)| members.contains(node));
+    let common = members.iter().map(|node| levels.of(*node)).min().unwrap_or_default();
+    levels.cluster = levels.cluster.max(common);
+    draft.put(SystemSpace.levels(), &levels);
+    Ok(())
+}
+
+pub(crate) fn set_authority(draft: &mut Draft<'_>, authority: &AuthorityRecord) -> Decision<Outcome> {
+    if draft.exists(&SystemSpace.authority())? {
+        return Err(Refusal::AuthorityExists.into());
+    }
+    draft.put(SystemSpace.authority(), authority);
+    Ok(Outcome::Done)
+}

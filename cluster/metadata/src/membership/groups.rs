@@ -1,0 +1,218 @@
+//! The nodes that hold a group. Each change names the step that it follows.
+//! Invariant: a group's target has no two nodes on one host, or all of them; every node that may have a vote is on record.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use onggi_storage_engine::format::Record;
+
+use crate::apply::request_ring::DecisionsRecord;
+use crate::apply::{Decision, Draft, Write};
+use crate::command::Split;
+use crate::error::Result;
+use crate::id::{GroupId, HostId, NodeId, OwnerKey};
+use crate::key::{self, GroupKey, GroupSpace, Key, SystemSpace};
+use crate::membership::partition_map::PartitionMap;
+use crate::membership::{GroupRecord, NodeRecord, NodeState, RangeRecord, SplitRecord, query};
+use crate::outcome::{Outcome, Refusal};
+use crate::view::MetadataView;
+
+pub(crate) fn set_group(draft: &mut Draft<'_>, record: &GroupRecord, expected_step: u64) -> Decision<Outcome> {
+    let key = SystemSpace.group_nodes(record.group);
+    let standing: Option<GroupRecord> = draft.get(&key)?;
+    if standing.as_ref().map_or(0, |standing| standing.step) != expected_step {
+        return Err(Refusal::StaleGroup.into());
+    }
+    check_nodes(draft, &record.voters)?;
+    let mut hosts = check_nodes(draft, &record.target)?;
+    hosts.sort_unstable();
+    // While there are fewer than three hosts, the replicas may be on several disks of one.
+    let is_on_one_host = hosts.first() == hosts.last();
+    if !is_on_one_host && hosts.windows(2).any(|pair| pair[0] == pair[1]) {
+        return Err(Refusal::InvalidGroup.into());
+    }
+    let former_targets = standing.map_or_else(Vec::new, |standing| former_targets(&standing, record));
+    draft.put(key, &GroupRecord { step: expected_step + 1, former_targets, ..record.clone() });
+    Ok(Outcome::Done)
+}
+
+/// Nodes that may have got a vote on the way to a target that is given up by this change, or was before. Empty if the
+/// change comes from the group's leader, which reports the actual voters.
+fn former_targets(standing: &GroupRecord, record: &GroupRecord) -> Vec<NodeId> {
+    let is_there = record.voters != standing.voters || record.target == standing.target;
+    if is_there {
+        return Vec::new();
+    }
+    let is_named = |node: &NodeId| record.voters.contains(node) || record.target.contains(node);
+    standing.nodes().into_iter().filter(|node| !is_named(node)).collect()
+}
+
+/// Checks that the nodes are members, and returns their hosts.
+fn check_nodes(draft: &Draft<'_>, nodes: &[NodeId]) -> Decision<Vec<HostId>> {
+    if nodes.is_empty() || !nodes.is_sorted_by(|one, next| one < next) {
+        return Err(Refusal::InvalidGroup.into());
+    }
+    let host_of = |node: &NodeId| -> Decision<HostId> {
+        let record: Option<NodeRecord> = draft.get(&SystemSpace.node(*node))?;
+        let member = record.filter(|record| record.state != NodeState::Removed);
+        Ok(member.ok_or(Refusal::InvalidGroup)?.host)
+    };
+    nodes.iter().map(host_of).collect()
+}
+
+pub(crate) fn begin_split(draft: &mut Draft<'_>, parent: GroupId, boundary: OwnerKey, epoch: u64) -> Decision<Outcome> {
+    let splits = query::splits(draft.view())?;
+    if let Some(standing) = splits.iter().find(|split| split.is_under_way()) {
+        let is_the_same = standing.parent == parent && standing.boundary == boundary;
+        let child = standing.child;
+        return match is_the_same {
+            true => Ok(Outcome::SplitBegun { child }),
+            false => Err(Refusal::SplitUnderWay { child }.into()),
+        };
+    }
+    let map: PartitionMap = draft.get(&SystemSpace.partition_map())?.ok_or(Refusal::StalePartitionMap)?;
+    if map.epoch() != epoch {
+        return Err(Refusal::StalePartitionMap.into());
+    }
+    let range = map.range_of(parent).ok_or(Refusal::NoSuchGroup)?;
+    let child = unused_group(&map, &splits);
+    if map.split(parent, boundary, child).is_none() {
+        return Err(Refusal::InvalidBoundary.into());
+    }
+    let record = SplitRecord { child, parent, range, boundary, begun_ms: draft.time_ms, floor: None };
+    draft.put(SystemSpace.split(child), &record);
+    Ok(Outcome::SplitBegun { child })
+}
+
+pub(crate) fn finish_split(draft: &mut Draft<'_>, child: GroupId, voters: &[NodeId], floor: u64) -> Decision<Outcome> {
+    let record: SplitRecord = draft.get(&SystemSpace.split(child))?.ok_or(Refusal::StaleSplit)?;
+    if !record.is_under_way() {
+        return Ok(Outcome::Done);
+    }
+    if voters.is_empty() || !voters.is_sorted_by(|one, next| one < next) {
+        return Err(Refusal::InvalidGroup.into());
+    }
+    let map: PartitionMap = draft.get(&SystemSpace.partition_map())?.ok_or(Refusal::StalePartitionMap)?;
+    let map = map.split(record.parent, record.boundary, child).ok_or(Refusal::StalePartitionMap)?;
+    let placed = GroupRecord { step: 1, ..GroupRecord::settled(child, voters.to_vec()) };
+    draft.put(SystemSpace.partition_map(), &map);
+    draft.put(SystemSpace.group_nodes(child), &placed);
+    draft.put(SystemSpace.split(child), &SplitRecord { floor: Some(floor), ..record });
+    Ok(Outcome::Done)
+}
+
+// Steps of a split in the system group: it begins the split, and updates the map once the parent's log has it
+// (docs/internals/consensus.md).
+
+/// Groups stay on the map for ever, and splits on record, so the number after the last one was never used.
+fn unused_group(map: &PartitionMap, splits: &[SplitRecord]) -> GroupId {
+    let in_map = map.partitions().iter().map(|partition| partition.group);
+    let last = in_map.chain(splits.iter().map(|split| split.child)).max();
+    GroupId(last.unwrap_or(GroupId::SYSTEM).0 + 1)
+}
+
+pub(crate) fn set_partition_map(draft: &mut Draft<'_>, map: &PartitionMap) -> Decision<Outcome> {
+    let standing: Option<PartitionMap> = draft.get(&SystemSpace.partition_map())?;
+    if standing.is_some_and(|standing| standing.epoch() + 1 != map.epoch()) {
+        return Err(Refusal::StalePartitionMap.into());
+    }
+    draft.put(SystemSpace.partition_map(), map);
+    Ok(Outcome::Done)
+}
+
+// Group split: one log entry gives the owners from a boundary on to a new group (docs/internals/consensus.md).
+// Owns: the records that both groups keep about themselves afterwards. No record of an owner changes.
+// Invariant: the new group remembers every request that this one had decided, and continues its clock.
+
+/// The writes of a split, and the range that this group keeps.
+pub(crate) struct Divided {
+    pub writes: Vec<Write>,
+    pub range: RangeRecord,
+}
+
+/// `range` is this group's own; `None` if it was never split.
+pub(crate) fn divide(
+    view: &dyn MetadataView,
+    space: GroupSpace,
+    range: Option<RangeRecord>,
+    decisions: &DecisionsRecord,
+    split: &Split,
+) -> Result<std::result::Result<Divided, Refusal>> {
+    let Split { child, range: expected, boundary } = split;
+    let stands = range.is_none_or(|range| range == *expected);
+    if !stands || space.0 == GroupId::SYSTEM || *child <= space.0 {
+        return Ok(Err(Refusal::StaleSplit));
+    }
+    // `boundary.0 - 1` is the last owner that stays, so there must be one.
+    if *boundary <= expected.first || *boundary > expected.last {
+        return Ok(Err(Refusal::InvalidBoundary));
+    }
+    let stays = RangeRecord { first: expected.first, last: OwnerKey(boundary.0 - 1) };
+    let goes = RangeRecord { first: *boundary, last: expected.last };
+    let (new, level) = (GroupSpace(*child), decisions.level);
+    let mut writes = vec![
+        put(space.range(), stays.to_bytes_at(level)),
+        put(new.range(), goes.to_bytes_at(level)),
+        put(new.decisions(), decisions.to_bytes_at(level)),
+    ];
+    writes.extend(requests_for(view, space, new)?);
+    writes.push(Write::FoundGroup { group: *child });
+    Ok(Ok(Divided { writes, range: stays }))
+}
+
+/// Copies this group's remembered requests, slot by slot.
+fn requests_for(view: &dyn MetadataView, from: GroupSpace, to: GroupSpace) -> Result<Vec<Write>> {
+    let mut rows = Vec::new();
+    view.scan(from.requests().bounds(), &mut |key, value| {
+        rows.push((key::parse(key), Bytes::copy_from_slice(value)));
+        ControlFlow::Continue(())
+    })?;
+    let copy = |(key, value): (Result<Key>, Bytes)| match key? {
+        Key::Group(_, GroupKey::Request { slot }) => Ok(put(to.request(slot), value)),
+        other => Err(key::out_of_place(&other)),
+    };
+    rows.into_iter().map(copy).collect()
+}
+
+fn put(key: Vec<u8>, value: Bytes) -> Write {
+    Write::Put { key, value }
+}
+
+// Voter sets: the nodes whose majority decides in a group, and must store the bytes that its records refer to.
+// Owns: the majority rule.
+
+/// One set of voters, or two while one replaces the other (joint consensus). Then a majority of each is needed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct VoterSets(Vec<Vec<NodeId>>);
+
+impl VoterSets {
+    pub fn new(sets: impl IntoIterator<Item = Vec<NodeId>>) -> Self {
+        Self(sets.into_iter().collect())
+    }
+
+    pub fn have_majority(&self, is_one: impl Fn(NodeId) -> bool) -> bool {
+        self.0.iter().all(|voters| voters.iter().filter(|voter| is_one(**voter)).count() >= majority(voters.len()))
+    }
+}
+
+/// Returns how many of `voters` nodes are a majority.
+pub fn majority(voters: usize) -> usize {
+    voters / 2 + 1
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::id::NodeId;
+    use crate::membership::groups::VoterSets;
+
+    #[test]
+    fn a_majority_of_every_set_is_needed() {
+        let nodes = |numbers: &[u64]| numbers.iter().copied().map(NodeId).collect::<Vec<_>>();
+        let joint = VoterSets::new([nodes(&[1, 2, 3]), nodes(&[3, 4, 5])]);
+        for (some, expected) in
+            [(&[1, 2, 3, 4, 5][..], true), (&[2, 3, 4], true), (&[1, 2, 3], false), (&[3, 4, 5], false), (&[3], false)]
+        {
+            assert_eq!(joint.have_majority(|node| some.contains(&node.0)), expected, "{some:?}");
+        }
+    }
+}

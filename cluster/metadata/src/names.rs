@@ -1,0 +1,115 @@
+//! Names: rules for the names of users and buckets, which come from operators, clients and other regions.
+
+use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
+
+use crate::id::UserId;
+use crate::limits::{BUCKET_NAME_BYTES as BUCKET_NAME_BYTES_MAX, USER_NAME_CHARACTERS as USER_NAME_CHARS_MAX};
+
+const BUCKET_NAME_BYTES: RangeInclusive<usize> = 3..=BUCKET_NAME_BYTES_MAX;
+
+/// Amazon reserves these for its own kinds of buckets. `amzn-s3-demo-` is allowed, because people paste examples from
+/// its documentation.
+const RESERVED_PREFIXES: [&str; 2] = ["xn--", "sthree-"];
+
+const RESERVED_SUFFIXES: [&str; 5] = ["-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-s3"];
+
+/// Returns what is wrong with a user name, as a sentence. A valid name is safe in paths, log lines and tables.
+pub fn check_user_name(name: &str) -> Result<(), String> {
+    let well_formed = |c: char| c.is_alphanumeric() || "-_.@+".contains(c);
+    if (1..=USER_NAME_CHARS_MAX).contains(&name.chars().count()) && name.chars().all(well_formed) {
+        return Ok(());
+    }
+    let shown: String = name.chars().take(USER_NAME_CHARS_MAX + 1).collect();
+    Err(format!(
+        "`{}` is not a valid user name: use 1 to {USER_NAME_CHARS_MAX} letters, digits or - _ . @ +",
+        shown.escape_debug()
+    ))
+}
+
+/// Returns what is wrong with a bucket name.
+pub fn check_bucket_name(name: &str) -> Result<(), &'static str> {
+    let bytes = name.as_bytes();
+    let is_word = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+    if !BUCKET_NAME_BYTES.contains(&bytes.len()) {
+        return Err("it must have 3 to 63 characters");
+    }
+    if !bytes.iter().all(|&byte| is_word(byte) || byte == b'-' || byte == b'.') {
+        return Err("only lower-case letters, digits, hyphens and dots are allowed");
+    }
+    if !is_word(bytes[0]) || !is_word(bytes[bytes.len() - 1]) {
+        return Err("it must begin and end with a letter or digit");
+    }
+    if name.contains("..") {
+        return Err("it must not have two dots in a row");
+    }
+    if name.parse::<Ipv4Addr>().is_ok() {
+        return Err("it looks like an IP address");
+    }
+    let reserved = RESERVED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+        || RESERVED_SUFFIXES.iter().any(|suffix| name.ends_with(suffix));
+    if reserved {
+        return Err("its prefix or suffix is reserved");
+    }
+    Ok(())
+}
+
+/// Returns names for the bucket of a user's drive, in order of preference: one with the user's name, if this is a valid
+/// bucket name, and one with the user's number, which is unique.
+pub fn drive_bucket_names(user: UserId, name: &str) -> Vec<String> {
+    let by_name = Some(format!("{name}{DRIVE_SUFFIX}")).filter(|name| check_bucket_name(name).is_ok());
+    by_name.into_iter().chain([format!("u{}{DRIVE_SUFFIX}", user.0)]).collect()
+}
+
+/// Suffix of the names of drives' buckets, and of no others. It shows for which kind of bucket a reservation is.
+pub const DRIVE_SUFFIX: &str = "--drive";
+
+#[cfg(test)]
+mod tests {
+    use crate::names::{check_bucket_name, check_user_name};
+
+    #[test]
+    fn user_names() {
+        for good in ["root", "ana@example.com", "김옹기", "a"] {
+            assert!(check_user_name(good).is_ok(), "{good}");
+        }
+        for bad in ["", "a b", "a/b", "a\n", &"x".repeat(65)] {
+            assert!(check_user_name(bad).is_err(), "{bad}");
+        }
+        assert!(check_user_name(&"x".repeat(1 << 20)).unwrap_err().len() < 200, "it is not repeated in full");
+    }
+
+    #[test]
+    fn bucket_names() {
+        for good in ["abc", "a-b.c1", "0ab", "1.2.3", "a--b", "amzn-s3-demo-bucket", &"a".repeat(63)] {
+            assert!(check_bucket_name(good).is_ok(), "{good}");
+        }
+        let too_long = "a".repeat(64);
+        for bad in [
+            "",
+            "ab",
+            &too_long,
+            "Abc",
+            "a_b",
+            "-ab",
+            "ab-",
+            ".ab",
+            "ab.",
+            "a..b",
+            "192.168.5.4",
+            "xn--abc",
+            "sthree-abc",
+            "abc-s3alias",
+            "abc--ol-s3",
+            "abc--x-s3",
+            "abc.mrap",
+            "a b",
+            "äbc",
+            "a/b",
+            "abc\n",
+            "a\0b",
+        ] {
+            assert!(check_bucket_name(bad).is_err(), "{bad}");
+        }
+    }
+}

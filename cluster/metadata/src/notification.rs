@@ -1,0 +1,275 @@
+//! Notification rules: which rule matches an event, and whether two rules overlap.
+//! Owns: the names of events and targets, as clients write them. It is pure, so that `apply` and the APIs decide alike.
+
+pub(crate) mod apply;
+pub mod query;
+
+use bytes::Bytes;
+
+use crate::field::{Field, Record};
+use crate::id::{BucketId, VersionId};
+use crate::limits;
+use crate::object::ETag;
+
+const NAME_BYTES_MAX: usize = limits::NOTIFICATION_TARGET_NAME_BYTES;
+
+impl EventKind {
+    pub const ALL: [Self; 8] = [
+        Self::Put,
+        Self::Post,
+        Self::Copy,
+        Self::CompleteMultipartUpload,
+        Self::Delete,
+        Self::DeleteMarkerCreated,
+        Self::Expired,
+        Self::ExpiredBehindMarker,
+    ];
+
+    /// Returns the name of the event in Amazon S3.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Put => "s3:ObjectCreated:Put",
+            Self::Post => "s3:ObjectCreated:Post",
+            Self::Copy => "s3:ObjectCreated:Copy",
+            Self::CompleteMultipartUpload => "s3:ObjectCreated:CompleteMultipartUpload",
+            Self::Delete => "s3:ObjectRemoved:Delete",
+            Self::DeleteMarkerCreated => "s3:ObjectRemoved:DeleteMarkerCreated",
+            Self::Expired => "s3:LifecycleExpiration:Delete",
+            Self::ExpiredBehindMarker => "s3:LifecycleExpiration:DeleteMarkerCreated",
+        }
+    }
+
+    /// Whether `pattern` matches the event. It is the name of an event, or of a family of events with `*` at its end.
+    pub fn is_named_by(self, pattern: &str) -> bool {
+        match pattern.strip_suffix(":*") {
+            Some(wanted) => self.name().rsplit_once(':').is_some_and(|(family, _)| family == wanted),
+            None => self.name() == pattern,
+        }
+    }
+}
+
+impl NotificationRule {
+    /// Returns NAME if the ARN has the form `arn:minio:sqs:REGION:NAME:webhook`. REGION may be empty.
+    pub fn target(&self) -> Option<&str> {
+        let parts: Vec<&str> = self.arn.split(':').collect();
+        match parts[..] {
+            ["arn", "minio", "sqs", region, name, "webhook"] => {
+                Some(name).filter(|name| is_target_name(name) && (region.is_empty() || is_target_name(region)))
+            }
+            _ => None,
+        }
+    }
+
+    pub fn wants(&self, kind: EventKind, key: &str) -> bool {
+        self.events.iter().any(|pattern| kind.is_named_by(pattern))
+            && key.starts_with(self.prefix())
+            && key.ends_with(self.suffix())
+    }
+
+    /// Whether an event can match both rules.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        let (a, b) = (self.prefix(), other.prefix());
+        let prefixes_meet = a.starts_with(b) || b.starts_with(a);
+        let (a, b) = (self.suffix(), other.suffix());
+        let suffixes_meet = a.ends_with(b) || b.ends_with(a);
+        let wants = |rule: &Self, kind: &EventKind| rule.events.iter().any(|pattern| kind.is_named_by(pattern));
+        prefixes_meet && suffixes_meet && EventKind::ALL.iter().any(|kind| wants(self, kind) && wants(other, kind))
+    }
+
+    fn prefix(&self) -> &str {
+        self.prefix.as_deref().unwrap_or_default()
+    }
+
+    fn suffix(&self) -> &str {
+        self.suffix.as_deref().unwrap_or_default()
+    }
+}
+
+/// Target names have letters, digits, `-` and `_`, because they are part of ARNs.
+pub fn is_target_name(name: &str) -> bool {
+    let is_of_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_of_name)
+}
+
+// Records of notifications: targets, rules, and events that were not delivered yet (docs/s3/notifications.md).
+
+// Notification rules, targets, and events that wait for them.
+
+/// A target that an operator added.
+#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[record("notification target record")]
+pub struct NotificationTargetRecord {
+    pub name: String,
+    pub url: String,
+    /// The token that identifies the cluster to the target, sealed under the master key. Empty, sealed or not, if there
+    /// is none.
+    pub sealed_token: Bytes,
+}
+
+/// The rules of a bucket.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Field, Record)]
+#[record("notification record")]
+pub struct NotificationRecord {
+    pub rules: Vec<NotificationRule>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Field)]
+pub struct NotificationRule {
+    pub id: String,
+    /// As the client wrote it.
+    pub arn: String,
+    /// Names of events such as `s3:ObjectCreated:Put`, or of a whole family such as `s3:ObjectCreated:*`.
+    pub events: Vec<String>,
+    pub prefix: Option<String>,
+    pub suffix: Option<String>,
+}
+
+/// A change of a key that rules can ask for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
+pub enum EventKind {
+    #[default]
+    #[tag(0)]
+    Put,
+    #[tag(1)]
+    Post,
+    #[tag(2)]
+    Copy,
+    #[tag(3)]
+    CompleteMultipartUpload,
+    /// An object or one version was deleted for good.
+    #[tag(4)]
+    Delete,
+    #[tag(5)]
+    DeleteMarkerCreated,
+    /// The previous two, caused by a lifecycle rule.
+    #[tag(6)]
+    Expired,
+    #[tag(7)]
+    ExpiredBehindMarker,
+}
+
+/// An event that was not delivered to its target yet.
+#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[record("event record")]
+pub struct EventRecord {
+    pub kind: EventKind,
+    pub time_ms: u64,
+    /// The id of the rule that asked for the event.
+    pub rule: String,
+    /// The bucket's name, since the bucket may be gone when the event is delivered.
+    pub bucket: String,
+    pub key: String,
+    /// `None`: the null version.
+    pub version: Option<VersionId>,
+    /// The size of the object that was written, or of the version that was removed.
+    pub bytes: Option<u64>,
+    pub etag: Option<ETag>,
+}
+
+/// The events of one owner's buckets that a target did not get.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Field, Record)]
+#[record("event counts")]
+pub struct EventCounts {
+    pub waiting: u64,
+    /// Events that were dropped because too many were waiting, counted since the first event.
+    pub dropped: u64,
+    /// Why the target accepts no events, or not all; empty if it does.
+    pub problem: String,
+}
+
+// Changes of notifications: the rules of a bucket, and events that were delivered.
+
+/// Without rules, the record is removed.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct SetNotifications {
+    pub bucket: BucketId,
+    pub notifications: NotificationRecord,
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct SettleEvents {
+    pub target: String,
+    /// The clocks of events that were delivered or need not be.
+    pub clocks: Vec<u64>,
+    /// Why other events could not be delivered; empty if there are none.
+    pub problem: String,
+}
+
+#[cfg(test)]
+pub(crate) mod notification_test;
+
+#[cfg(test)]
+mod tests {
+    use crate::notification::{EventKind, NotificationRule};
+
+    fn rule(events: &[&str], prefix: &str, suffix: &str) -> NotificationRule {
+        NotificationRule {
+            id: "r".to_owned(),
+            arn: "arn:minio:sqs::orders:webhook".to_owned(),
+            events: events.iter().map(ToString::to_string).collect(),
+            prefix: Some(prefix.to_owned()).filter(|prefix| !prefix.is_empty()),
+            suffix: Some(suffix.to_owned()).filter(|suffix| !suffix.is_empty()),
+        }
+    }
+
+    #[test]
+    fn a_name_or_a_whole_family() {
+        let named = |pattern: &str| EventKind::ALL.iter().filter(|kind| kind.is_named_by(pattern)).count();
+        for (pattern, count) in [
+            ("s3:ObjectCreated:*", 4),
+            ("s3:ObjectRemoved:*", 2),
+            ("s3:LifecycleExpiration:*", 2),
+            ("s3:ObjectCreated:Put", 1),
+            ("s3:ObjectAccessed:*", 0),
+            ("s3:ObjectCreated:P*", 0),
+            ("s3:Object:*", 0),
+            ("s3:*", 0),
+            ("*", 0),
+            ("", 0),
+        ] {
+            assert_eq!(named(pattern), count, "{pattern}");
+        }
+    }
+
+    #[test]
+    fn prefix_and_suffix_choose() {
+        let jpg = rule(&["s3:ObjectCreated:*"], "in/", ".jpg");
+        assert!(jpg.wants(EventKind::Copy, "in/a.jpg"));
+        assert!(!jpg.wants(EventKind::Delete, "in/a.jpg"));
+        assert!(!jpg.wants(EventKind::Copy, "in/a.png") && !jpg.wants(EventKind::Copy, "out/a.jpg"));
+    }
+
+    #[test]
+    fn rules_overlap_if_one_event_would_be_told_twice() {
+        let (created, put) = (&["s3:ObjectCreated:*"][..], &["s3:ObjectCreated:Put"][..]);
+        let removed = &["s3:ObjectRemoved:*"][..];
+        for (a, b, expected) in [
+            (rule(created, "", ""), rule(put, "", ""), true),
+            (rule(created, "", ""), rule(removed, "", ""), false),
+            (rule(created, "a", ""), rule(created, "ab", ""), true),
+            (rule(created, "a", ""), rule(created, "b", ""), false),
+            (rule(created, "", ".jpg"), rule(created, "", "g"), true),
+            (rule(created, "", ".jpg"), rule(created, "", ".png"), false),
+            (rule(created, "a", ""), rule(created, "", ".png"), true),
+        ] {
+            assert_eq!((a.overlaps(&b), b.overlaps(&a)), (expected, expected), "{a:?} {b:?}");
+        }
+    }
+
+    #[test]
+    fn targets_stand_in_arns() {
+        let target =
+            |arn: &str| NotificationRule { arn: arn.to_owned(), ..rule(&[], "", "") }.target().map(str::to_owned);
+        assert_eq!(target("arn:minio:sqs::my-hook_1:webhook").as_deref(), Some("my-hook_1"));
+        assert_eq!(target("arn:minio:sqs:us-east-1:1:webhook").as_deref(), Some("1"));
+        for other in [
+            "arn:minio:sqs::1:kafka",
+            "arn:aws:sqs::1:webhook",
+            "arn:minio:sqs:::webhook",
+            "arn:minio:sqs::a b:webhook",
+            "",
+        ] {
+            assert_eq!(target(other), None, "{other}");
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Notifications: the rules of a bucket, and a row for each event that a rule asks for.
+//! Invariant: the row is written in the same batch as the change that it reports.
+
+use crate::apply::{Decision, Draft};
+use crate::bucket::draft::BucketDraft;
+use crate::error::Result;
+use crate::id::OwnerKey;
+use crate::key::{OwnerSpace, SystemSpace};
+use crate::notification::{EventCounts, EventKind, EventRecord, SetNotifications, SettleEvents};
+use crate::object::{VersionKind, VersionRecord};
+use crate::outcome::{Outcome, Refusal};
+
+/// Waiting events of one owner for one target: some tens of megabytes.
+const WAITING_MAX: u64 = 100_000;
+
+/// Refused for a drive's bucket: the drive's own feed reports its changes.
+pub(crate) fn set_rules(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetNotifications) -> Decision<Outcome> {
+    let BucketDraft { draft, space, mut record, .. } = BucketDraft::open_objects(draft, owner, set.bucket)?;
+    record.has_notifications = !set.notifications.rules.is_empty();
+    match record.has_notifications {
+        true => draft.put(space.notifications(), &set.notifications),
+        false => draft.delete(space.notifications()),
+    }
+    draft.put(space.bucket(), &record);
+    Ok(Outcome::Done)
+}
+
+pub(crate) fn settle(draft: &mut Draft<'_>, owner: OwnerKey, settle: &SettleEvents) -> Decision<Outcome> {
+    let space = OwnerSpace(owner);
+    let place = space.event_counts(&settle.target);
+    let mut counts: EventCounts = draft.get(&place)?.unwrap_or_default();
+    for clock in &settle.clocks {
+        let event = space.event(&settle.target, *clock);
+        // Two senders may have delivered it.
+        if draft.exists(&event)? {
+            draft.delete(event);
+            counts.waiting = counts.waiting.saturating_sub(1);
+        }
+    }
+    counts.problem.clone_from(&settle.problem);
+    match counts == EventCounts::default() {
+        true => draft.delete(place),
+        false => draft.put(place, &counts),
+    }
+    Ok(Outcome::Done)
+}
+
+pub(crate) fn remove_target(draft: &mut Draft<'_>, name: &str) -> Decision<Outcome> {
+    let place = SystemSpace.notification_target(name);
+    if !draft.exists(&place)? {
+        return Err(Refusal::NoSuchNotificationTarget.into());
+    }
+    draft.delete(place);
+    Ok(Outcome::Done)
+}
+
+impl BucketDraft<'_, '_> {
+    /// `record`: the delete marker that was written, or the version that was removed; `None` without versioning.
+    pub(crate) fn tell_deleted(&mut self, is_marker: bool, key: &str, record: Option<&VersionRecord>) -> Result<()> {
+        let kind = match (is_marker, self.is_expiry) {
+            (false, false) => EventKind::Delete,
+            (true, false) => EventKind::DeleteMarkerCreated,
+            (false, true) => EventKind::Expired,
+            (true, true) => EventKind::ExpiredBehindMarker,
+        };
+        self.tell(kind, key, record)
+    }
+
+    pub(crate) fn tell(&mut self, kind: EventKind, key: &str, record: Option<&VersionRecord>) -> Result<()> {
+        // No two rules match the same event.
+        let rule = self.notifications.rules.iter().find(|rule| rule.wants(kind, key));
+        let Some((rule, target)) = rule.and_then(|rule| Some((rule, rule.target()?))) else {
+            return Ok(());
+        };
+        let space = OwnerSpace(self.space.owner);
+        let place = space.event_counts(target);
+        let mut counts: EventCounts = self.draft.get(&place)?.unwrap_or_default();
+        if counts.waiting < WAITING_MAX {
+            counts.waiting += 1;
+            let object = record.and_then(|record| match &record.kind {
+                VersionKind::Object(object) => Some(object),
+                VersionKind::DeleteMarker => None,
+            });
+            let event = EventRecord {
+                kind,
+                time_ms: self.draft.time_ms,
+                rule: rule.id.clone(),
+                bucket: self.record.name.clone(),
+                key: key.to_owned(),
+                version: record.filter(|record| !record.is_null).map(|record| record.version),
+                bytes: object.map(|object| object.bytes),
+                etag: object.map(|object| object.etag),
+            };
+            let clock = self.draft.next_clock();
+            self.draft.put(space.event(target, clock), &event);
+        } else {
+            counts.dropped += 1;
+        }
+        self.draft.put(place, &counts);
+        Ok(())
+    }
+}

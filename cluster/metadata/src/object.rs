@@ -1,0 +1,191 @@
+//! Versions of objects, and the parts of which they are made.
+
+pub mod apply;
+pub mod checksum;
+pub mod command;
+pub mod lock;
+pub mod query;
+pub(crate) mod references;
+pub(crate) mod rename;
+pub(crate) mod versions;
+
+use crate::acl::Acl;
+use crate::field::{Field, Record};
+use crate::id::{BlobId, BucketId, UploadId, VersionId};
+use crate::object::lock::ObjectLock;
+use crate::outcome::ObjectWritten;
+use crate::replication::Replication;
+
+/// Pairs of name and value, in the given order.
+pub type Pairs = Vec<(String, String)>;
+
+/// One version of a key: an object or a delete marker.
+#[derive(Clone, Debug, PartialEq, Record)]
+#[record("version record", version = 3)]
+pub struct VersionRecord {
+    pub version: VersionId,
+    /// Whether it was written while versioning was off or suspended. Its ID on the wire is then `null`.
+    pub is_null: bool,
+    pub modified_ms: u64,
+    pub kind: VersionKind,
+    pub replication: Replication,
+    pub lock: ObjectLock,
+    #[since(level = 2)]
+    pub options: VersionOptions,
+}
+
+/// What the writer of a version may choose since format level 2.
+#[derive(Clone, Debug, Default, PartialEq, Field)]
+pub struct VersionOptions {
+    /// `None`: the version belongs to the owner of the bucket and is private.
+    pub acl: Option<Acl>,
+    /// `None`: the version can be read without a key of the client.
+    pub customer_key: Option<CustomerKeyCheck>,
+    pub storage_class: StorageClass,
+}
+
+/// Tells whether a client has the key with which it encrypted an object (SSE-C). The key itself is stored nowhere.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub struct CustomerKeyCheck {
+    pub salt: [u8; 16],
+    /// HMAC-SHA-256 of the salt under the key.
+    pub mac: [u8; 32],
+}
+
+/// Told to clients as they chose it. All classes are stored alike.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
+pub enum StorageClass {
+    #[default]
+    #[tag(0)]
+    Standard,
+    #[tag(1)]
+    ReducedRedundancy,
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+#[expect(clippy::large_enum_variant, reason = "almost every version is an object")]
+pub enum VersionKind {
+    #[tag(0)]
+    DeleteMarker,
+    #[tag(1)]
+    Object(ObjectRecord),
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct ObjectRecord {
+    pub bytes: u64,
+    pub etag: ETag,
+    pub content: Content,
+    pub checksum: Option<Checksum>,
+    pub headers: ObjectHeaders,
+    pub tags: Pairs,
+}
+
+/// Where the bytes of a version are.
+#[derive(Clone, Debug, PartialEq, Eq, Field)]
+pub enum Content {
+    #[tag(0)]
+    Empty,
+    /// In the `inline_payload` column family.
+    #[tag(1)]
+    Inline { blob: BlobId },
+    /// In chunks `0..ceil(bytes / chunk_bytes)`. All but the last one have `chunk_bytes`.
+    #[tag(2)]
+    Blob { blob: BlobId, chunk_bytes: u32 },
+    /// In the parts that the `ManifestRecord` of this upload lists. They stay in the bucket of the upload, even if a
+    /// copy in another bucket refers to them and the upload's bucket is deleted.
+    #[tag(3)]
+    Parts { bucket: BucketId, upload: UploadId },
+}
+
+impl Content {
+    /// Returns whether the bytes are encrypted. Each part of an upload has its own content.
+    pub fn is_encrypted(&self) -> bool {
+        matches!(self, Self::Inline { blob } | Self::Blob { blob, .. } if blob.is_encrypted())
+    }
+}
+
+/// Entity tag: the MD5 of the bytes, or of the parts' MD5s with their count ("…-N"). RFC 9110 §8.8.3, Amazon S3 "ETag".
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub struct ETag {
+    pub md5: [u8; 16],
+    /// Number of parts of a completed multipart upload.
+    pub parts: Option<u32>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Field)]
+pub enum ChecksumAlgorithm {
+    #[tag(1)]
+    Crc32,
+    #[tag(2)]
+    Crc32c,
+    #[tag(3)]
+    Crc64Nvme,
+    #[tag(4)]
+    Sha1,
+    #[tag(5)]
+    Sha256,
+    #[tag(6)]
+    Sha512,
+    #[tag(7)]
+    Md5,
+    #[tag(8)]
+    XxHash64,
+    #[tag(9)]
+    XxHash3,
+    #[tag(10)]
+    XxHash128,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub enum ChecksumType {
+    #[tag(0)]
+    FullObject,
+    #[tag(1)]
+    Composite,
+}
+
+/// A checksum that the client sent and Onggi verified, or that Onggi computed. Big endian, unpadded, 4 to 64 bytes.
+#[derive(Clone, Debug, PartialEq, Eq, Field)]
+pub struct Checksum {
+    pub algorithm: ChecksumAlgorithm,
+    pub kind: ChecksumType,
+    pub value: Vec<u8>,
+}
+
+/// Headers that are returned as they were stored. `None` if the client did not send one.
+#[derive(Clone, Debug, Default, PartialEq, Field)]
+pub struct ObjectHeaders {
+    pub content_type: Option<String>,
+    pub content_encoding: Option<String>,
+    pub content_language: Option<String>,
+    pub content_disposition: Option<String>,
+    pub cache_control: Option<String>,
+    /// Verbatim, even if it is not a valid date.
+    pub expires: Option<String>,
+    pub website_redirect_location: Option<String>,
+    /// `x-amz-meta-*` without the prefix, names in lower case.
+    pub user_metadata: Pairs,
+}
+
+/// Number of versions, parts or manifests that refer to a blob or a manifest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
+#[record("reference record")]
+pub struct ReferenceRecord {
+    pub count: u64,
+}
+
+/// Answer to a client that repeats the same rename.
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("rename record")]
+pub struct RenameRecord {
+    pub renamed_ms: u64,
+    /// MD5 of the request's parameters.
+    pub asked: [u8; 16],
+    pub written: ObjectWritten,
+}
+
+#[cfg(test)]
+pub(crate) mod list_test;
+#[cfg(test)]
+pub(crate) mod lock_test;

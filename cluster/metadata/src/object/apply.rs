@@ -1,0 +1,142 @@
+//! Decides PutObject, CopyObject, DeleteObjects and changes of an object's tags.
+
+use crate::apply::{Decision, Draft};
+use crate::bucket::draft::BucketDraft;
+use crate::error::Result;
+use crate::id::{BucketId, OwnerKey};
+use crate::notification::EventKind;
+use crate::object::command::{CopyObject, DeleteObject, PutObject, VersionSelector, WriteCondition};
+use crate::object::versions::Access;
+use crate::object::{ETag, ObjectRecord, Pairs, VersionKind, VersionOptions, query, references};
+use crate::outcome::{ObjectDeleted, Outcome, Refusal};
+
+pub(crate) fn put_object(
+    draft: &mut Draft<'_>,
+    owner: OwnerKey,
+    event: EventKind,
+    put: &PutObject,
+    options: &VersionOptions,
+) -> Decision<Outcome> {
+    let mut bucket = BucketDraft::open_objects(draft, owner, put.bucket)?;
+    check_condition(&put.condition, bucket.current_etag(&put.key)?.as_ref())?;
+
+    let lock = bucket.new_lock(put.lock)?;
+    references::name_new(bucket.draft, owner, &put.content)?;
+    let object = ObjectRecord {
+        bytes: put.content.bytes,
+        etag: put.etag,
+        content: put.content.content.clone(),
+        checksum: put.checksum.clone(),
+        headers: put.headers.clone(),
+        tags: put.tags.clone(),
+    };
+    let access = Access { lock, options: options.clone() };
+    let written = bucket.write(event, &put.key, object, access, put.random)?;
+    bucket.close(put.quota_bytes)?;
+    Ok(Outcome::ObjectWritten(written))
+}
+
+/// The options of the source are not copied.
+pub(crate) fn copy_object(
+    draft: &mut Draft<'_>,
+    owner: OwnerKey,
+    copy: &CopyObject,
+    options: &VersionOptions,
+) -> Decision<Outcome> {
+    let selector = VersionSelector::Id(copy.source_version);
+    let source = query::version(draft.view(), owner, copy.source_bucket, &copy.source_key, selector)?;
+    let Some(VersionKind::Object(source)) = source.map(|(source, _)| source.kind) else {
+        return Err(Refusal::CopySourceGone.into());
+    };
+    let mut bucket = BucketDraft::open_objects(draft, owner, copy.bucket)?;
+    check_condition(&copy.condition, bucket.current_etag(&copy.key)?.as_ref())?;
+
+    let lock = bucket.new_lock(copy.lock)?;
+    // Add the reference before the target's old version is released: that may be the source itself.
+    references::name_again(bucket.draft, owner, &source.content)?;
+    let object = ObjectRecord {
+        bytes: source.bytes,
+        etag: source.etag,
+        content: source.content,
+        checksum: copy.checksum.clone().or(source.checksum),
+        headers: copy.headers.clone().unwrap_or(source.headers),
+        tags: copy.tags.clone().unwrap_or(source.tags),
+    };
+    let access = Access { lock, options: options.clone() };
+    let written = bucket.write(EventKind::Copy, &copy.key, object, access, copy.random)?;
+    bucket.close(copy.quota_bytes)?;
+    Ok(Outcome::ObjectWritten(written))
+}
+
+// DeleteObject and DeleteObjects: each key is decided separately, in the given order.
+
+pub(crate) fn delete_objects(
+    draft: &mut Draft<'_>,
+    owner: OwnerKey,
+    bucket: BucketId,
+    deletes: &[DeleteObject],
+    bypass_governance: bool,
+) -> Decision<Outcome> {
+    let mut bucket = BucketDraft::open_objects(draft, owner, bucket)?;
+    let mut deleted = Vec::with_capacity(deletes.len());
+    for delete in deletes {
+        deleted.push(delete_object(&mut bucket, delete, bypass_governance)?);
+    }
+    bucket.close(None)?;
+    Ok(Outcome::ObjectsDeleted(deleted))
+}
+
+/// Deleting a missing version or key succeeds.
+pub(crate) fn delete_object(
+    bucket: &mut BucketDraft<'_, '_>,
+    delete: &DeleteObject,
+    bypass_governance: bool,
+) -> Result<Result<ObjectDeleted, Refusal>> {
+    if let Err(refusal) = check_condition(&delete.condition, bucket.current_etag(&delete.key)?.as_ref()) {
+        return Ok(Err(refusal));
+    }
+    match delete.version {
+        VersionSelector::Latest => Ok(Ok(bucket.delete_latest(&delete.key, delete.random)?)),
+        VersionSelector::Null | VersionSelector::Id(_) => {
+            bucket.remove_version(&delete.key, delete.version, bypass_governance)
+        }
+    }
+}
+
+/// `current` is the ETag of the latest version; `None` if there is no version or the latest is a delete marker.
+pub fn check_condition(condition: &WriteCondition, current: Option<&ETag>) -> Result<(), Refusal> {
+    match (condition, current) {
+        (WriteCondition::None, _) => Ok(()),
+        (WriteCondition::MustNotExist, None) => Ok(()),
+        (WriteCondition::MustNotExist, Some(_)) => Err(Refusal::PreconditionFailed),
+        (WriteCondition::MustExist | WriteCondition::MustMatch(_), None) => Err(Refusal::NoSuchKey),
+        (WriteCondition::MustExist, Some(_)) => Ok(()),
+        (WriteCondition::MustMatch(accepted), Some(current)) if accepted.contains(current) => Ok(()),
+        (WriteCondition::MustMatch(_), Some(_)) => Err(Refusal::PreconditionFailed),
+    }
+}
+
+// PutObjectTagging and DeleteObjectTagging: the tags of a version change in place, and nothing else.
+
+pub(crate) fn set_object_tags(
+    draft: &mut Draft<'_>,
+    owner: OwnerKey,
+    bucket: BucketId,
+    key: &str,
+    selector: VersionSelector,
+    tags: &Pairs,
+) -> Decision<Outcome> {
+    let mut bucket = BucketDraft::open_objects(draft, owner, bucket)?;
+    let is_latest_asked = selector == VersionSelector::Latest;
+    let found = query::version(bucket.draft.view(), owner, bucket.space.bucket, key, selector)?;
+    let missing = if is_latest_asked { Refusal::NoSuchKey } else { Refusal::NoSuchVersion };
+    let (mut record, _) = found.ok_or(missing)?;
+    let old = match &mut record.kind {
+        VersionKind::Object(object) => std::mem::replace(&mut object.tags, tags.clone()),
+        VersionKind::DeleteMarker if is_latest_asked => return Err(Refusal::NoSuchKey.into()),
+        VersionKind::DeleteMarker => return Err(Refusal::DeleteMarker.into()),
+    };
+    bucket.send_tags(key, &mut record, &old, tags)?;
+    bucket.replace_in_place(key, &record)?;
+    Ok(Outcome::TagsSet { version: record.version, is_null: record.is_null })
+}

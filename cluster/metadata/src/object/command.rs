@@ -1,0 +1,158 @@
+//! Changes of objects: what a write, a copy and a delete contain, and on which condition they are made.
+
+use bytes::Bytes;
+use onggi_storage_engine::error::Result;
+use onggi_storage_engine::format::{Decoder, Encoder};
+
+use crate::field::Field;
+use crate::id::{BlobId, BucketId, NodeId, UploadId, VersionId};
+use crate::object::lock::ObjectLock;
+use crate::object::{Checksum, Content, ETag, ObjectHeaders, Pairs};
+
+/// Bytes that are stored already, or are part of the command.
+#[derive(Clone, Debug, PartialEq)]
+pub struct NewContent {
+    pub bytes: u64,
+    pub content: Content,
+    /// The payload, when `content` is `Inline`.
+    pub inline: Bytes,
+    /// The nodes that had synced every chunk of the blob (`fdatasync`) when the content was created. `None` for other
+    /// contents, which are part of the log, and for blobs in volumes, whose seats are not known to the group.
+    pub synced_on: Option<Vec<NodeId>>,
+}
+
+impl Field for NewContent {
+    fn write(&self, encoder: &mut Encoder) {
+        self.bytes.write(encoder);
+        match (self.content.clone(), self.synced_on.clone()) {
+            (Content::Empty, _) => Carried::Empty,
+            (Content::Inline { blob }, _) => Carried::Inline { blob },
+            (Content::Blob { blob, chunk_bytes }, None) => Carried::Blob { blob, chunk_bytes },
+            (Content::Blob { blob, chunk_bytes }, Some(synced_on)) => {
+                Carried::SyncedBlob { blob, chunk_bytes, synced_on }
+            }
+            (Content::Parts { bucket, upload }, _) => Carried::Parts { bucket, upload },
+        }
+        .write(encoder);
+        self.inline.write(encoder);
+    }
+
+    fn read(decoder: &mut Decoder<'_>) -> Result<Self> {
+        let bytes = Field::read(decoder)?;
+        let (content, synced_on) = match Carried::read(decoder)? {
+            Carried::Empty => (Content::Empty, None),
+            Carried::Inline { blob } => (Content::Inline { blob }, None),
+            Carried::Blob { blob, chunk_bytes } => (Content::Blob { blob, chunk_bytes }, None),
+            Carried::Parts { bucket, upload } => (Content::Parts { bucket, upload }, None),
+            Carried::SyncedBlob { blob, chunk_bytes, synced_on } => {
+                (Content::Blob { blob, chunk_bytes }, Some(synced_on))
+            }
+        };
+        Ok(Self { bytes, content, inline: Field::read(decoder)?, synced_on })
+    }
+}
+
+impl NewContent {
+    /// A majority of the volume's seats has the blob.
+    pub fn in_volume(blob: BlobId, bytes: u64, chunk_bytes: u32) -> Self {
+        Self { bytes, content: Content::Blob { blob, chunk_bytes }, ..Self::empty() }
+    }
+
+    pub fn empty() -> Self {
+        Self { bytes: 0, content: Content::Empty, inline: Bytes::new(), synced_on: None }
+    }
+
+    pub fn inline(blob: BlobId, payload: Bytes) -> Self {
+        Self { bytes: payload.len() as u64, content: Content::Inline { blob }, inline: payload, ..Self::empty() }
+    }
+
+    pub fn blob(blob: BlobId, bytes: u64, chunk_bytes: u32, synced_on: Vec<NodeId>) -> Self {
+        Self { bytes, content: Content::Blob { blob, chunk_bytes }, synced_on: Some(synced_on), ..Self::empty() }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct PutObject {
+    pub bucket: BucketId,
+    pub key: String,
+    pub condition: WriteCondition,
+    pub content: NewContent,
+    pub etag: ETag,
+    pub checksum: Option<Checksum>,
+    pub headers: ObjectHeaders,
+    pub tags: Pairs,
+    pub lock: ObjectLock,
+    pub random: u64,
+    pub quota_bytes: Option<u64>,
+}
+
+/// A copy within one owner: the new version references the same blobs.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct CopyObject {
+    pub source_bucket: BucketId,
+    pub source_key: String,
+    /// The version that the proposer read, authorised and checked conditions against.
+    pub source_version: VersionId,
+    pub bucket: BucketId,
+    pub key: String,
+    pub condition: WriteCondition,
+    /// `None` copies the source's; the same for the next two.
+    pub headers: Option<ObjectHeaders>,
+    pub tags: Option<Pairs>,
+    pub checksum: Option<Checksum>,
+    /// The lock of the copy. The source's lock is not copied.
+    pub lock: ObjectLock,
+    pub random: u64,
+    pub quota_bytes: Option<u64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct DeleteObject {
+    pub key: String,
+    pub version: VersionSelector,
+    pub condition: WriteCondition,
+    pub random: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub enum VersionSelector {
+    #[tag(0)]
+    Latest,
+    #[tag(1)]
+    Null,
+    #[tag(2)]
+    Id(VersionId),
+}
+
+/// Decided in `apply`, always against the latest version of the key, also when a delete names a version
+/// (Amazon S3: "conditional delete evaluations only apply to the current version of the object").
+#[derive(Clone, Debug, Default, PartialEq, Field)]
+pub enum WriteCondition {
+    #[default]
+    #[tag(0)]
+    None,
+    /// If-None-Match: * — a delete marker counts as nothing there.
+    #[tag(1)]
+    MustNotExist,
+    /// If-Match: * — a missing key or a delete marker is `NoSuchKey`.
+    #[tag(2)]
+    MustExist,
+    /// If-Match: one of these; a missing key or a delete marker is `NoSuchKey`.
+    #[tag(3)]
+    MustMatch(Vec<ETag>),
+}
+
+/// The content in a command: as in a record, but a blob outside of volumes comes with the nodes that have it.
+#[derive(Clone, Field)]
+enum Carried {
+    #[tag(0)]
+    Empty,
+    #[tag(1)]
+    Inline { blob: BlobId },
+    #[tag(2)]
+    Blob { blob: BlobId, chunk_bytes: u32 },
+    #[tag(3)]
+    Parts { bucket: BucketId, upload: UploadId },
+    #[tag(4)]
+    SyncedBlob { blob: BlobId, chunk_bytes: u32, synced_on: Vec<NodeId> },
+}

@@ -1,0 +1,336 @@
+//! Queries of objects: one version of a key, and the pages of listings.
+
+use std::ops::ControlFlow;
+
+use onggi_storage_engine::format::Record;
+
+use crate::error::{Error, ErrorKind, Result};
+use crate::id::{BucketId, OwnerKey, VersionId};
+use crate::key::{self, BucketKey, BucketSpace, Key};
+use crate::object::VersionRecord;
+use crate::object::command::VersionSelector;
+use crate::view::{Cursor, MetadataView, record};
+
+// Versions of one key: the latest, the null one, or a named one.
+
+/// The selected version and whether it is the latest. The latest may be a delete marker.
+pub fn version(
+    view: &dyn MetadataView,
+    owner: OwnerKey,
+    bucket: BucketId,
+    key: &str,
+    selector: VersionSelector,
+) -> Result<Option<(VersionRecord, bool)>> {
+    let space = BucketSpace::new(owner, bucket);
+    let object: Option<VersionRecord> = record(view, &space.object(key))?;
+    let other = match (selector, object) {
+        (VersionSelector::Latest, Some(object)) => return Ok(Some((object, true))),
+        (VersionSelector::Latest, None) => return Ok(newest_other(view, space, key)?.map(|newest| (newest, true))),
+        (VersionSelector::Null, Some(object)) if object.is_null => return Ok(Some((object, true))),
+        (VersionSelector::Id(id), Some(object)) if object.version == id => return Ok(Some((object, true))),
+        (VersionSelector::Null, object) => record(view, &space.null_version(key))?.map(|id| (id, object.is_some())),
+        (VersionSelector::Id(id), object) => Some((id, object.is_some())),
+    };
+    let Some((id, has_object)) = other else {
+        return Ok(None);
+    };
+    let Some(found) = record::<VersionRecord>(view, &space.version(key, id))? else {
+        return Ok(None);
+    };
+    let is_latest = !has_object && newest_other(view, space, key)?.is_some_and(|newest| newest.version == id);
+    Ok(Some((found, is_latest)))
+}
+
+/// The newest version that is not in `object`. If `object` has no row for the key, this is the latest version: a delete
+/// marker.
+pub(crate) fn newest_other(view: &dyn MetadataView, space: BucketSpace, key: &str) -> Result<Option<VersionRecord>> {
+    let mut newest = None;
+    view.scan(space.versions_of(key).bounds(), &mut |_, value| {
+        newest = Some(VersionRecord::from_bytes(value));
+        ControlFlow::Break(())
+    })?;
+    Ok(newest.transpose()?)
+}
+
+// List objects: pages of the latest versions that are not delete markers, by the unsigned bytes of their keys.
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ListObjects {
+    pub prefix: String,
+    pub delimiter: Option<String>,
+    pub after: Option<After>,
+    /// Objects and common prefixes together; 0 gives an empty, complete page.
+    pub limit: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum After {
+    /// `start-after`: keys greater than this. A common prefix that holds such a key is listed.
+    Key(String),
+    /// `marker`, or `ObjectPage::next`: the common prefix in which the marker lies was listed already.
+    Marker(String),
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ObjectPage {
+    pub objects: Vec<(String, VersionRecord)>,
+    pub common_prefixes: Vec<String>,
+    /// Where to continue (`After::Marker`): the last key or common prefix of this page. `None`: this page is the last.
+    pub next: Option<String>,
+}
+
+pub fn list_objects(
+    view: &dyn MetadataView,
+    owner: OwnerKey,
+    bucket: BucketId,
+    list: &ListObjects,
+) -> Result<ObjectPage> {
+    let space = BucketSpace::new(owner, bucket);
+    let mut objects = Objects { space, cursor: Cursor::new(view, space.objects(&list.prefix)) };
+    list_keys(&mut objects, list)
+}
+
+/// Keys in order with their objects, from a bucket or from a tree.
+pub(crate) trait ObjectKeys {
+    /// The next key.
+    fn key(&mut self) -> Result<Option<String>>;
+    /// The object of that key. Moves on to the next key.
+    fn take(&mut self) -> Result<VersionRecord>;
+    fn skip_past(&mut self, key: &str) -> Result<()>;
+    /// Skips all keys that begin with `prefix`.
+    fn skip_prefix(&mut self, prefix: &str) -> Result<()>;
+}
+
+pub(crate) fn list_keys(keys: &mut impl ObjectKeys, list: &ListObjects) -> Result<ObjectPage> {
+    let fold = Fold::new(&list.prefix, list.delimiter.as_deref());
+    match &list.after {
+        Some(After::Marker(marker)) => match fold.common_prefix(marker) {
+            Some(listed) => keys.skip_prefix(listed)?,
+            None => keys.skip_past(marker)?,
+        },
+        Some(After::Key(key)) => keys.skip_past(key)?,
+        None => {}
+    }
+
+    let mut page = ObjectPage::default();
+    let mut last = None;
+    while let Some(key) = keys.key()? {
+        if page.objects.len() + page.common_prefixes.len() == list.limit {
+            page.next = last;
+            break;
+        }
+        match fold.common_prefix(&key) {
+            Some(common) => {
+                last = Some(common.to_owned());
+                page.common_prefixes.push(common.to_owned());
+                keys.skip_prefix(common)?;
+            }
+            None => {
+                last = Some(key.clone());
+                page.objects.push((key, keys.take()?));
+            }
+        }
+    }
+    Ok(page)
+}
+
+struct Objects<'a> {
+    space: BucketSpace,
+    cursor: Cursor<'a>,
+}
+
+impl ObjectKeys for Objects<'_> {
+    fn key(&mut self) -> Result<Option<String>> {
+        self.cursor.peek()?.map(|(key, _)| object_key(key)).transpose()
+    }
+
+    fn take(&mut self) -> Result<VersionRecord> {
+        let missing = || Error::new(ErrorKind::Internal, "there is no object at the cursor");
+        let record = VersionRecord::from_bytes(self.cursor.peek()?.ok_or_else(missing)?.1)?;
+        self.cursor.advance();
+        Ok(record)
+    }
+
+    fn skip_past(&mut self, key: &str) -> Result<()> {
+        self.cursor.skip_past(self.space.object(key));
+        Ok(())
+    }
+
+    fn skip_prefix(&mut self, prefix: &str) -> Result<()> {
+        self.cursor.skip_prefix(self.space.object(prefix));
+        Ok(())
+    }
+}
+
+pub(crate) fn object_key(key: &[u8]) -> Result<String> {
+    match key::parse(key)? {
+        Key::Bucket(_, BucketKey::Object { key }) => Ok(key),
+        other => Err(key::out_of_place(&other)),
+    }
+}
+
+// List versions: pages of all versions and delete markers, by key and then newest first. The latest version of a key is
+// in `object`, the others are in `version`; both are read side by side.
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ListVersions {
+    pub prefix: String,
+    pub delimiter: Option<String>,
+    pub after: Option<VersionsAfter>,
+    /// Versions and common prefixes together; 0 gives an empty, complete page.
+    pub limit: usize,
+}
+
+/// Without a version, everything of `key` was listed already (or of the common prefix in which it lies).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VersionsAfter {
+    pub key: String,
+    pub version: Option<VersionId>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct ListedVersion {
+    pub key: String,
+    pub record: VersionRecord,
+    pub is_latest: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct VersionPage {
+    pub versions: Vec<ListedVersion>,
+    pub common_prefixes: Vec<String>,
+    /// Where to continue. The version id is the real one, also of a null version: it still marks the place in the
+    /// listing when that version is gone.
+    pub next: Option<VersionsAfter>,
+}
+
+pub fn list_versions(
+    view: &dyn MetadataView,
+    owner: OwnerKey,
+    bucket: BucketId,
+    list: &ListVersions,
+) -> Result<VersionPage> {
+    let space = BucketSpace::new(owner, bucket);
+    let fold = Fold::new(&list.prefix, list.delimiter.as_deref());
+    let mut objects = Cursor::new(view, space.objects(&list.prefix));
+    let mut others = Cursor::new(view, space.versions(&list.prefix));
+    if let Some(after) = &list.after {
+        skip_listed(space, &fold, after, &mut objects, &mut others)?;
+    }
+
+    let mut page = VersionPage::default();
+    let mut last = None;
+    let mut key_before: Option<String> = None;
+    while let Some((key, record, from_objects)) = next_of(&mut objects, &mut others)? {
+        if page.versions.len() + page.common_prefixes.len() == list.limit {
+            page.next = last;
+            break;
+        }
+        if let Some(common) = fold.common_prefix(&key) {
+            page.common_prefixes.push(common.to_owned());
+            last = Some(VersionsAfter { key: common.to_owned(), version: None });
+            objects.skip_prefix(space.object(common));
+            others.skip_prefix(space.versions(common).from);
+            continue;
+        }
+        let is_first_of_key = key_before.as_ref() != Some(&key);
+        let was_begun_before = list.after.as_ref().is_some_and(|after| after.key == key);
+        let is_latest = match (from_objects, is_first_of_key, was_begun_before) {
+            (true, ..) => true,
+            (false, true, false) => true,
+            (false, true, true) => is_latest_of_key(view, space, &key, &record)?,
+            (false, false, _) => false,
+        };
+        if from_objects {
+            objects.advance()
+        } else {
+            others.advance()
+        }
+        last = Some(VersionsAfter { key: key.clone(), version: Some(record.version) });
+        key_before = Some(key.clone());
+        page.versions.push(ListedVersion { key, record, is_latest });
+    }
+    Ok(page)
+}
+
+fn skip_listed(
+    space: BucketSpace,
+    fold: &Fold<'_>,
+    after: &VersionsAfter,
+    objects: &mut Cursor<'_>,
+    others: &mut Cursor<'_>,
+) -> Result<()> {
+    if let Some(listed) = fold.common_prefix(&after.key) {
+        objects.skip_prefix(space.object(listed));
+        others.skip_prefix(space.versions(listed).from);
+        return Ok(());
+    }
+    let Some(version) = after.version else {
+        objects.skip_past(space.object(&after.key));
+        others.skip_to(space.versions_of(&after.key).to);
+        return Ok(());
+    };
+    others.skip_past(space.version(&after.key, version));
+    objects.skip_to(space.object(&after.key));
+    if let Some((key, value)) = objects.peek()? {
+        let is_listed = key == space.object(&after.key) && VersionRecord::from_bytes(value)?.version >= version;
+        if is_listed {
+            objects.advance();
+        }
+    }
+    Ok(())
+}
+
+/// Called for the first version on a page, whose key began on the page before.
+fn is_latest_of_key(view: &dyn MetadataView, space: BucketSpace, key: &str, record: &VersionRecord) -> Result<bool> {
+    let latest = version(view, space.owner, space.bucket, key, VersionSelector::Latest)?;
+    Ok(latest.is_some_and(|(latest, _)| latest.version == record.version))
+}
+
+/// The record with the lesser key; the latest version of a key comes before its others.
+fn next_of(objects: &mut Cursor<'_>, others: &mut Cursor<'_>) -> Result<Option<(String, VersionRecord, bool)>> {
+    let object = match objects.peek()? {
+        Some((key, value)) => Some((object_key(key)?, value)),
+        None => None,
+    };
+    let other = match others.peek()? {
+        Some((key, value)) => Some((version_key(key)?, value)),
+        None => None,
+    };
+    let (key, value, from_objects) = match (object, other) {
+        (Some((object, value)), Some((other, _))) if object <= other => (object, value, true),
+        (_, Some((other, value))) => (other, value, false),
+        (Some((object, value)), None) => (object, value, true),
+        (None, None) => return Ok(None),
+    };
+    Ok(Some((key, VersionRecord::from_bytes(value)?, from_objects)))
+}
+
+fn version_key(key: &[u8]) -> Result<String> {
+    match key::parse(key)? {
+        Key::Bucket(_, BucketKey::Version { key, .. }) => Ok(key),
+        other => Err(key::out_of_place(&other)),
+    }
+}
+
+// Fold: which keys a delimiter rolls up into one common prefix.
+
+pub(crate) struct Fold<'a> {
+    prefix: &'a str,
+    delimiter: Option<&'a str>,
+}
+
+impl<'a> Fold<'a> {
+    /// An empty delimiter counts as none.
+    pub(crate) fn new(prefix: &'a str, delimiter: Option<&'a str>) -> Self {
+        Self { prefix, delimiter: delimiter.filter(|delimiter| !delimiter.is_empty()) }
+    }
+
+    /// The start of `key` up to the first delimiter after the prefix, the delimiter included.
+    pub(crate) fn common_prefix<'k>(&self, key: &'k str) -> Option<&'k str> {
+        let rest = key.strip_prefix(self.prefix)?;
+        let delimiter = self.delimiter?;
+        let end = self.prefix.len() + rest.find(delimiter)? + delimiter.len();
+        Some(&key[..end])
+    }
+}

@@ -1,0 +1,106 @@
+//! References: counts the versions and parts that reference stored bytes, and frees the bytes with the last reference.
+//! Owns: the `reference` table (docs/internals/data-layout.md): blobs and manifests are counted from 1 on, inline
+//! payloads only from 2 on, since most have one reference for ever.
+//! Invariant: a count is exactly the number of versions and parts whose records reference the bytes.
+
+use crate::apply::{Decision, Draft};
+use crate::error::{Error, ErrorKind, Result};
+use crate::id::{BucketId, OwnerKey, UploadId};
+use crate::key::{BucketSpace, OwnerSpace, Referent};
+use crate::object::command::NewContent;
+use crate::object::{Content, ReferenceRecord};
+use crate::outcome::Refusal;
+use crate::upload::{ManifestRecord, PartRecord};
+
+/// Adds the first reference to new bytes. A majority of the group's voters must hold them.
+pub(crate) fn name_new(draft: &mut Draft<'_>, owner: OwnerKey, new: &NewContent) -> Decision<()> {
+    // Use the voters at this very log entry: the node that sent the bytes may not know the newest ones.
+    if new.synced_on.as_ref().is_some_and(|nodes| !draft.voters.have_majority(|voter| nodes.contains(&voter))) {
+        return Err(Refusal::TooFewCopies.into());
+    }
+    match &new.content {
+        Content::Inline { blob } => {
+            draft.put_inline(*blob, new.inline.clone());
+            Ok(())
+        }
+        Content::Blob { blob, chunk_bytes } => {
+            draft.name_blob(*blob, new.bytes, *chunk_bytes);
+            Ok(name_again(draft, owner, &new.content)?)
+        }
+        Content::Empty | Content::Parts { .. } => Ok(name_again(draft, owner, &new.content)?),
+    }
+}
+
+/// Adds a reference to bytes that are stored already.
+pub(crate) fn name_again(draft: &mut Draft<'_>, owner: OwnerKey, content: &Content) -> Result<()> {
+    let (referent, count_if_absent) = match content {
+        Content::Empty => return Ok(()),
+        Content::Inline { blob } => (Referent::Blob(*blob), 1),
+        Content::Blob { blob, .. } => (Referent::Blob(*blob), 0),
+        Content::Parts { upload, .. } => (Referent::Upload(*upload), 0),
+    };
+    let key = OwnerSpace(owner).reference(&referent);
+    let count = draft.get::<ReferenceRecord>(&key)?.map_or(count_if_absent, |reference| reference.count);
+    draft.put(key, &ReferenceRecord { count: count + 1 });
+    Ok(())
+}
+
+/// Removes a reference; the last one frees the bytes.
+pub(crate) fn release(draft: &mut Draft<'_>, owner: OwnerKey, content: &Content) -> Result<()> {
+    match content {
+        Content::Empty => {}
+        Content::Inline { blob } => {
+            let key = OwnerSpace(owner).reference(&Referent::Blob(*blob));
+            match draft.get::<ReferenceRecord>(&key)? {
+                None => draft.delete_inline(*blob),
+                Some(ReferenceRecord { count: 0 | 1 }) => return Err(gone(&Referent::Blob(*blob))),
+                Some(ReferenceRecord { count: 2 }) => draft.delete(key),
+                Some(ReferenceRecord { count }) => draft.put(key, &ReferenceRecord { count: count - 1 }),
+            }
+        }
+        Content::Blob { blob, .. } => {
+            if is_last_release(draft, owner, &Referent::Blob(*blob))? {
+                draft.free_blob(*blob);
+            }
+        }
+        Content::Parts { bucket, upload } => {
+            if is_last_release(draft, owner, &Referent::Upload(*upload))? {
+                release_manifest(draft, owner, *bucket, *upload)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Counts one reference less; true if it was the last.
+fn is_last_release(draft: &mut Draft<'_>, owner: OwnerKey, referent: &Referent) -> Result<bool> {
+    let key = OwnerSpace(owner).reference(referent);
+    match draft.get::<ReferenceRecord>(&key)? {
+        None | Some(ReferenceRecord { count: 0 }) => Err(gone(referent)),
+        Some(ReferenceRecord { count: 1 }) => {
+            draft.delete(key);
+            Ok(true)
+        }
+        Some(ReferenceRecord { count }) => {
+            draft.put(key, &ReferenceRecord { count: count - 1 });
+            Ok(false)
+        }
+    }
+}
+
+fn gone(referent: &Referent) -> Error {
+    Error::new(ErrorKind::Corrupt, format!("{referent:?} is referenced, but has no reference count"))
+}
+
+fn release_manifest(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId, upload: UploadId) -> Result<()> {
+    let space = BucketSpace::new(owner, bucket);
+    let missing = |what| Error::new(ErrorKind::Corrupt, format!("upload {upload}: its {what} is missing"));
+    let manifest: ManifestRecord = draft.get(&space.manifest(upload))?.ok_or_else(|| missing("manifest"))?;
+    draft.delete(space.manifest(upload));
+    for (number, _) in manifest.parts {
+        let part: PartRecord = draft.get(&space.part(upload, number))?.ok_or_else(|| missing("part"))?;
+        draft.delete(space.part(upload, number));
+        release(draft, owner, &part.content)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,190 @@
+//! RenameObject: the target references the same bytes, and the source is deleted in the same step.
+//! Owns: which renames are remembered, so that a client that got no answer may repeat the request (Amazon S3 API,
+//! "RenameObject").
+
+use std::ops::ControlFlow;
+
+use md5::{Digest, Md5};
+use onggi_storage_engine::format::{Encoder, Record};
+
+use crate::apply::{Decision, Draft};
+use crate::bucket::Versioning;
+use crate::bucket::draft::BucketDraft;
+use crate::error::Result;
+use crate::field::Field;
+use crate::id::{BucketId, OwnerKey};
+use crate::key::BucketSpace;
+use crate::notification::EventKind;
+use crate::object::command::WriteCondition;
+use crate::object::lock::ObjectLock;
+use crate::object::versions::{Access, written};
+use crate::object::{RenameRecord, VersionKind, apply, references};
+use crate::outcome::{Outcome, Refusal};
+use crate::view::KeyRange;
+
+/// How long a repeated rename is answered. SDKs give up within minutes.
+const REPEAT_MS_MAX: u64 = 60 * 60 * 1000;
+/// Records that one rename checks, to delete expired ones. More than one, so that they do not pile up.
+const LOOKED_AT: usize = 4;
+/// Records that one command of DeleteBucket deletes; it is repeated until none is left.
+const DELETED_MAX: usize = 100_000;
+
+pub(crate) struct Rename<'c> {
+    pub(crate) source: &'c str,
+    pub(crate) target: &'c str,
+    pub(crate) source_condition: &'c WriteCondition,
+    pub(crate) target_condition: &'c WriteCondition,
+    pub(crate) random: u64,
+}
+
+/// Copies to the target and deletes the source in one step. With versioning, the source keeps its versions behind a
+/// delete marker.
+pub(crate) fn rename_object(
+    draft: &mut Draft<'_>,
+    owner: OwnerKey,
+    bucket: BucketId,
+    rename: &Rename<'_>,
+) -> Decision<Outcome> {
+    let mut bucket = BucketDraft::open_objects(draft, owner, bucket)?;
+    apply::check_condition(rename.source_condition, bucket.current_etag(rename.source)?.as_ref())?;
+    apply::check_condition(rename.target_condition, bucket.current_etag(rename.target)?.as_ref())?;
+    let source = bucket.object(rename.source)?.ok_or(Refusal::NoSuchKey)?;
+    if rename.source == rename.target {
+        let versioned = bucket.record.versioning != Versioning::Never;
+        return Ok(Outcome::ObjectWritten(written(&source, versioned)?));
+    }
+    let VersionKind::Object(object) = source.kind else {
+        return Err(Refusal::NoSuchKey.into());
+    };
+
+    let lock = bucket.new_lock(ObjectLock::NONE)?;
+    references::name_again(bucket.draft, owner, &object.content)?;
+    let access = Access { lock, options: source.options };
+    let written = bucket.write(EventKind::Copy, rename.target, object, access, rename.random)?;
+    bucket.delete_latest(rename.source, rename.random)?;
+    bucket.close(None)?;
+    Ok(Outcome::ObjectWritten(written))
+}
+
+/// Remembers only successful renames: a refused one changed nothing, and may succeed later.
+pub(crate) fn rename_once(
+    draft: &mut Draft<'_>,
+    owner: OwnerKey,
+    bucket: BucketId,
+    token: &str,
+    rename: &Rename<'_>,
+) -> Decision<Outcome> {
+    let space = BucketSpace::new(owner, bucket);
+    let (place, asked) = (space.rename(token), rename.digest());
+    if let Some(done) = draft.get::<RenameRecord>(&place)? {
+        return match done.asked == asked {
+            true => Ok(Outcome::ObjectWritten(done.written)),
+            false => Err(Refusal::TokenReused.into()),
+        };
+    }
+    let outcome = rename_object(draft, owner, bucket, rename)?;
+    if let Outcome::ObjectWritten(written) = &outcome {
+        forget_old(draft, space, &place)?;
+        let record = RenameRecord { renamed_ms: draft.time_ms, asked, written: written.clone() };
+        draft.put(place, &record);
+    }
+    Ok(outcome)
+}
+
+impl Rename<'_> {
+    fn digest(&self) -> [u8; 16] {
+        let mut encoder = Encoder::new();
+        encoder.str(self.source).str(self.target);
+        self.source_condition.write(&mut encoder);
+        self.target_condition.write(&mut encoder);
+        Md5::digest(encoder.finish()).into()
+    }
+}
+
+/// Deletes expired records. Tokens are random, so the records after a new one are as old as any others. Those before it
+/// are checked last, for clients whose tokens only grow.
+fn forget_old(draft: &mut Draft<'_>, space: BucketSpace, place: &[u8]) -> Result<()> {
+    let all = space.renames();
+    let behind = all.clone().starting_at(place.to_vec());
+    let before = KeyRange { from: all.from, to: place.to_vec() };
+    let (now_ms, mut looked_at, mut old, mut unreadable) = (draft.time_ms, 0, Vec::new(), None);
+    for range in [behind, before] {
+        draft.view().scan(range.bounds(), &mut |key, value| {
+            if looked_at == LOOKED_AT {
+                return ControlFlow::Break(());
+            }
+            looked_at += 1;
+            match RenameRecord::from_bytes(value) {
+                Ok(done) if done.renamed_ms + REPEAT_MS_MAX < now_ms => old.push(key.to_vec()),
+                Ok(_) => {}
+                Err(error) => unreadable = Some(error),
+            }
+            ControlFlow::Continue(())
+        })?;
+    }
+    old.into_iter().for_each(|key| draft.delete(key));
+    unreadable.map_or(Ok(()), |error| Err(error.into()))
+}
+
+/// Deletes the remembered renames of a bucket that is being deleted. `false`: there are more.
+pub(crate) fn forget_all(bucket: &mut BucketDraft<'_, '_>) -> Result<bool> {
+    let mut keys = Vec::new();
+    bucket.draft.view().scan(bucket.space.renames().bounds(), &mut |key, _| {
+        keys.push(key.to_vec());
+        if keys.len() <= DELETED_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    let is_all = keys.len() <= DELETED_MAX;
+    keys.into_iter().for_each(|key| bucket.draft.delete(key));
+    Ok(is_all)
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::object::rename::*;
+    use crate::owner_change::OwnerChange;
+    use crate::test_group::{TestGroup, owner};
+    use crate::testing::put_object;
+    use crate::view::MetadataView;
+
+    const BUCKET: BucketId = BucketId(1);
+
+    fn rename(group: &mut TestGroup, token: &str) {
+        group.commit(OwnerChange::PutObject(put_object(BUCKET, "source")));
+        let renamed = group.commit(OwnerChange::RenameObjectOnce {
+            token: token.to_owned(),
+            bucket: BUCKET,
+            source: "source".to_owned(),
+            target: "target".to_owned(),
+            source_condition: WriteCondition::None,
+            target_condition: WriteCondition::None,
+            random: 0,
+        });
+        assert!(matches!(renamed, Outcome::ObjectWritten(_)), "{renamed:?}");
+    }
+
+    fn remembered(group: &TestGroup) -> usize {
+        let mut count = 0;
+        let mut add = |_: &[u8], _: &[u8]| {
+            count += 1;
+            ControlFlow::Continue(())
+        };
+        group.records.scan(BucketSpace::new(owner(), BUCKET).renames().bounds(), &mut add).unwrap();
+        count
+    }
+
+    #[test]
+    fn old_renames_are_forgotten_however_tokens_are_made() {
+        // Random tokens, and tokens that begin with the time.
+        let digest = |number: u32| format!("{:x?}", Md5::digest(number.to_be_bytes()));
+        for token in [&digest as &dyn Fn(u32) -> String, &|number| format!("{number:08}")] {
+            let mut group = TestGroup::new();
+            group.commit(OwnerChange::CreateBucket { name: "b".to_owned(), location: String::new() });
+            (0..100).for_each(|number| rename(&mut group, &token(number)));
+            assert_eq!(remembered(&group), 100);
+            group.time_ms += REPEAT_MS_MAX + 1;
+            (100..400).for_each(|number| rename(&mut group, &token(number)));
+            let left = remembered(&group);
+            assert!((300..310).contains(&left), "{left}");
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! Versions of a key: how a write, a delete and the removal of a version change them.
+//! Owns: the rules of Amazon S3 for buckets that never had versioning, have it, or have it suspended.
+//! Invariant: `object` holds the latest version unless that is a delete marker; `version` holds all others; a row in
+//! `null_version` says that the null version is in `version`, and under which id.
+
+use crate::bucket::Versioning;
+use crate::bucket::draft::{BucketDraft, signed};
+use crate::error::{Error, ErrorKind, Result};
+use crate::id::VersionId;
+use crate::notification::EventKind;
+use crate::object::command::VersionSelector;
+use crate::object::lock::{self, ObjectLock};
+use crate::object::{ETag, ObjectRecord, VersionKind, VersionOptions, VersionRecord, query, references};
+use crate::outcome::{ObjectDeleted, ObjectWritten, Refusal};
+use crate::replication::Replication;
+
+/// Who may delete a new version, and who may use it.
+pub(crate) struct Access {
+    /// See `new_lock`.
+    pub(crate) lock: ObjectLock,
+    pub(crate) options: VersionOptions,
+}
+
+impl BucketDraft<'_, '_> {
+    /// The latest version, unless it is a delete marker.
+    pub(crate) fn object(&self, key: &str) -> Result<Option<VersionRecord>> {
+        self.draft.get(&self.space.object(key))
+    }
+
+    /// The ETag that conditions are checked against.
+    pub(crate) fn current_etag(&self, key: &str) -> Result<Option<ETag>> {
+        Ok(match self.object(key)? {
+            Some(VersionRecord { kind: VersionKind::Object(object), .. }) => Some(object.etag),
+            _ => None,
+        })
+    }
+
+    /// Makes `object` the latest version. Its bytes must already have their reference. `event` is the operation.
+    pub(crate) fn write(
+        &mut self,
+        event: EventKind,
+        key: &str,
+        object: ObjectRecord,
+        access: Access,
+        random: u64,
+    ) -> Result<ObjectWritten> {
+        let is_null = self.record.versioning != Versioning::Enabled;
+        self.make_room(key, is_null)?;
+        let mut record = VersionRecord {
+            version: self.draft.next_version(random),
+            is_null,
+            modified_ms: self.draft.time_ms,
+            kind: VersionKind::Object(object),
+            replication: Replication::default(),
+            lock: access.lock,
+            options: access.options,
+        };
+        self.send_new(key, &mut record)?;
+        self.count(&record, 1);
+        self.change.objects += 1;
+        self.draft.put(self.space.object(key), &record);
+        self.tell(event, key, Some(&record))?;
+        written(&record, self.record.versioning != Versioning::Never)
+    }
+
+    /// A delete that names no version.
+    pub(crate) fn delete_latest(&mut self, key: &str, random: u64) -> Result<ObjectDeleted> {
+        let is_null = self.record.versioning != Versioning::Enabled;
+        let objects_before = self.change.objects;
+        self.make_room(key, is_null)?;
+        if self.record.versioning == Versioning::Never {
+            if self.change.objects < objects_before {
+                self.tell_deleted(false, key, None)?;
+            }
+            return Ok(ObjectDeleted { version: None, is_null: false, delete_marker: false });
+        }
+        let mut marker = VersionRecord {
+            version: self.draft.next_version(random),
+            is_null,
+            modified_ms: self.draft.time_ms,
+            kind: VersionKind::DeleteMarker,
+            replication: Replication::default(),
+            lock: ObjectLock::NONE,
+            options: VersionOptions::default(),
+        };
+        self.send_new(key, &mut marker)?;
+        self.count(&marker, 1);
+        self.put_other(key, &marker);
+        self.tell_deleted(true, key, Some(&marker))?;
+        Ok(ObjectDeleted { version: Some(marker.version), is_null, delete_marker: true })
+    }
+
+    /// Inserts a version that was written elsewhere among those that are here, ordered by its id.
+    pub(crate) fn insert(&mut self, key: &str, record: &VersionRecord) -> Result<()> {
+        let (owner, bucket) = (self.space.owner, self.space.bucket);
+        let latest = query::version(self.draft.view(), owner, bucket, key, VersionSelector::Latest)?;
+        let is_latest = latest.is_none_or(|(latest, _)| latest.version < record.version);
+        if is_latest {
+            self.make_room(key, false)?;
+        }
+        self.count(record, 1);
+        if is_latest && record.kind != VersionKind::DeleteMarker {
+            self.change.objects += 1;
+            self.draft.put(self.space.object(key), record);
+        } else {
+            self.put_other(key, record);
+        }
+        Ok(())
+    }
+
+    /// Removes one version for good, unless it is locked. If it was the latest, the next newest becomes the latest.
+    pub(crate) fn remove_version(
+        &mut self,
+        key: &str,
+        selector: VersionSelector,
+        bypass_governance: bool,
+    ) -> Result<Result<ObjectDeleted, Refusal>> {
+        let (owner, bucket) = (self.space.owner, self.space.bucket);
+        let Some((record, _)) = query::version(self.draft.view(), owner, bucket, key, selector)? else {
+            return Ok(Ok(ObjectDeleted { version: None, is_null: false, delete_marker: false }));
+        };
+        if let Err(refusal) = lock::check_removal(&record.lock, bypass_governance, self.draft.time_ms) {
+            return Ok(Err(refusal));
+        }
+        let stands_in_object = self.object(key)?.is_some_and(|object| object.version == record.version);
+        if stands_in_object {
+            self.draft.delete(self.space.object(key));
+            self.change.objects -= 1;
+        } else {
+            self.delete_other(key, &record);
+        }
+        self.discard(&record)?;
+        self.remember_removed(&record)?;
+        self.promote(key)?;
+        self.tell_deleted(false, key, Some(&record))?;
+        Ok(Ok(ObjectDeleted {
+            version: Some(record.version),
+            is_null: record.is_null,
+            delete_marker: record.kind == VersionKind::DeleteMarker,
+        }))
+    }
+
+    /// Replaces the record of an existing version in place.
+    pub(crate) fn replace_in_place(&mut self, key: &str, record: &VersionRecord) -> Result<()> {
+        let stands_in_object = self.object(key)?.is_some_and(|object| object.version == record.version);
+        let place = if stands_in_object { self.space.object(key) } else { self.space.version(key, record.version) };
+        self.draft.put(place, record);
+        Ok(())
+    }
+
+    /// Moves the latest object from `object` to `version`. A new null version replaces the old one: there is at most
+    /// one.
+    fn make_room(&mut self, key: &str, new_is_null: bool) -> Result<()> {
+        if new_is_null && let Some(null) = self.other_null(key)? {
+            self.delete_other(key, &null);
+            self.discard(&null)?;
+        }
+        let Some(current) = self.object(key)? else {
+            return Ok(());
+        };
+        self.draft.delete(self.space.object(key));
+        self.change.objects -= 1;
+        if new_is_null && current.is_null {
+            return self.discard(&current);
+        }
+        self.put_other(key, &current);
+        Ok(())
+    }
+
+    /// If `object` has no row and the newest other version is an object, moves that one there.
+    fn promote(&mut self, key: &str) -> Result<()> {
+        if self.object(key)?.is_some() {
+            return Ok(());
+        }
+        match query::newest_other(self.draft.view(), self.space, key)? {
+            Some(newest) if newest.kind != VersionKind::DeleteMarker => {
+                self.delete_other(key, &newest);
+                self.draft.put(self.space.object(key), &newest);
+                self.change.objects += 1;
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The null version, if it is in `version`.
+    fn other_null(&self, key: &str) -> Result<Option<VersionRecord>> {
+        // A bucket that never had versioning has no other versions.
+        if self.record.versioning == Versioning::Never {
+            return Ok(None);
+        }
+        let Some(version) = self.draft.get::<VersionId>(&self.space.null_version(key))? else {
+            return Ok(None);
+        };
+        let null = self.draft.get(&self.space.version(key, version))?;
+        let missing = || Error::new(ErrorKind::Corrupt, format!("null version {version} has no record"));
+        null.map(Some).ok_or_else(missing)
+    }
+
+    fn put_other(&mut self, key: &str, record: &VersionRecord) {
+        self.draft.put(self.space.version(key, record.version), record);
+        if record.is_null {
+            self.draft.put(self.space.null_version(key), &record.version);
+        }
+    }
+
+    fn delete_other(&mut self, key: &str, record: &VersionRecord) {
+        self.draft.delete(self.space.version(key, record.version));
+        if record.is_null {
+            self.draft.delete(self.space.null_version(key));
+        }
+    }
+
+    /// Removes the version from the counters and releases its bytes.
+    fn discard(&mut self, record: &VersionRecord) -> Result<()> {
+        self.count(record, -1);
+        match &record.kind {
+            VersionKind::Object(object) => references::release(self.draft, self.space.owner, &object.content),
+            VersionKind::DeleteMarker => Ok(()),
+        }
+    }
+
+    fn count(&mut self, record: &VersionRecord, sign: i64) {
+        match &record.kind {
+            VersionKind::Object(object) => {
+                self.change.versions += sign;
+                self.change.bytes += sign * signed(object.bytes);
+            }
+            VersionKind::DeleteMarker => self.change.delete_markers += sign,
+        }
+    }
+}
+
+/// The answer to a write, from the version that it made.
+pub(crate) fn written(record: &VersionRecord, versioned: bool) -> Result<ObjectWritten> {
+    let VersionKind::Object(object) = &record.kind else {
+        return Err(Error::new(ErrorKind::Corrupt, format!("a delete marker is stored as object: {}", record.version)));
+    };
+    Ok(ObjectWritten {
+        version: record.version,
+        is_null: record.is_null,
+        versioned,
+        etag: object.etag,
+        modified_ms: record.modified_ms,
+        checksum: object.checksum.clone(),
+        bytes: object.bytes,
+    })
+}

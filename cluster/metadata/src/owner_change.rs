@@ -1,0 +1,197 @@
+//! Changes decided by the group of an owner.
+
+use crate::account::{GrantRecord, RenewGrant, TouchGrant};
+use crate::acl::Acl;
+use crate::bucket::{BucketSetting, ClearBucket};
+use crate::field::Field;
+use crate::id::{BucketId, EntryId, GrantId, UploadId, UserId, VersionId};
+use crate::lifecycle::{ExpireVersions, SetLifecycle};
+use crate::notification::{EventKind, SetNotifications, SettleEvents};
+use crate::object::command::{CopyObject, DeleteObject, PutObject, VersionSelector, WriteCondition};
+use crate::object::lock::{ObjectLock, Retention};
+use crate::object::{ChecksumAlgorithm, ChecksumType, ObjectHeaders, Pairs, VersionOptions};
+use crate::region::MirrorBucket;
+use crate::replication::{PutReplica, RefillOutbox, SetReplicaTags, SetReplication, SettleOutbox};
+use crate::tree::Author;
+use crate::tree::command::{Below, TreeChange};
+use crate::upload::{CompleteUpload, NewPart};
+
+/// Changes decided by the group of the owner.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub enum OwnerChange {
+    /// Idempotent: succeeds if the owner already has a bucket of this name, so that an interrupted creation can
+    /// continue.
+    #[tag(1)]
+    CreateBucket { name: String, location: String },
+    /// Like `CreateBucket`, but with Object Lock, and therefore with versioning.
+    #[tag(40)]
+    CreateLockedBucket { name: String, location: String },
+    #[tag(2)]
+    DeleteBucket { bucket: BucketId },
+    #[tag(of = setting)]
+    SetBucketSetting { bucket: BucketId, setting: BucketSetting },
+    /// Adds or replaces the tags in `set`, and deletes those whose names are in `remove`. Other tags stay.
+    #[tag(81)]
+    ChangeBucketTags { bucket: BucketId, set: Pairs, remove: Vec<String> },
+
+    #[tag(6)]
+    PutObject(PutObject),
+    #[tag(7)]
+    CopyObject(CopyObject),
+    /// Like `PutObject` and `PutObjectAs`, which make a version without options.
+    #[tag(83)]
+    PutObjectWith { options: VersionOptions, event: EventKind, put: PutObject },
+    #[tag(84)]
+    CopyObjectWith { options: VersionOptions, copy: CopyObject },
+    /// `None`: the version belongs to the owner of the bucket and is private.
+    #[tag(85)]
+    SetObjectAcl { bucket: BucketId, key: String, version: VersionId, acl: Option<Acl> },
+    #[tag(8)]
+    RenameObject {
+        bucket: BucketId,
+        source: String,
+        target: String,
+        source_condition: WriteCondition,
+        target_condition: WriteCondition,
+        random: u64,
+    },
+    /// Like `RenameObject`, but once for each token: a repeated request gets the first answer, and is refused if its
+    /// parameters differ.
+    #[tag(80)]
+    RenameObjectOnce {
+        token: String,
+        bucket: BucketId,
+        source: String,
+        target: String,
+        source_condition: WriteCondition,
+        target_condition: WriteCondition,
+        random: u64,
+    },
+    #[tag(9)]
+    DeleteObjects {
+        bucket: BucketId,
+        deletes: Vec<DeleteObject>,
+        /// Also delete versions that are retained in the mode `Governance`.
+        bypass_governance: bool,
+    },
+    #[tag(10)]
+    SetObjectTags { bucket: BucketId, key: String, version: VersionSelector, tags: Pairs },
+    /// `None` removes the retention. Refused if it would weaken one in force, unless that one can be bypassed and
+    /// `bypass_governance` is set.
+    #[tag(42)]
+    SetRetention {
+        bucket: BucketId,
+        key: String,
+        version: VersionId,
+        retention: Option<Retention>,
+        bypass_governance: bool,
+    },
+    #[tag(43)]
+    SetLegalHold { bucket: BucketId, key: String, version: VersionId, is_on: bool },
+
+    #[tag(11)]
+    CreateUpload {
+        bucket: BucketId,
+        upload: UploadId,
+        key: String,
+        headers: ObjectHeaders,
+        tags: Pairs,
+        checksum: Option<(ChecksumAlgorithm, ChecksumType)>,
+        lock: ObjectLock,
+    },
+    /// Like `CreateUpload`, by a user other than the bucket's owner. This user may list the upload's parts and abort
+    /// it.
+    #[tag(82)]
+    CreateUploadBy {
+        initiator: UserId,
+        bucket: BucketId,
+        upload: UploadId,
+        key: String,
+        headers: ObjectHeaders,
+        tags: Pairs,
+        checksum: Option<(ChecksumAlgorithm, ChecksumType)>,
+        lock: ObjectLock,
+    },
+    /// Like `CreateUpload` and `CreateUploadBy`. The options are those of the version that the upload becomes.
+    #[tag(86)]
+    CreateUploadWith {
+        options: VersionOptions,
+        is_encrypted: bool,
+        initiator: Option<UserId>,
+        bucket: BucketId,
+        upload: UploadId,
+        key: String,
+        headers: ObjectHeaders,
+        tags: Pairs,
+        checksum: Option<(ChecksumAlgorithm, ChecksumType)>,
+        lock: ObjectLock,
+    },
+    #[tag(12)]
+    PutPart { bucket: BucketId, key: String, upload: UploadId, part: NewPart, quota_bytes: Option<u64> },
+    #[tag(13)]
+    CompleteUpload(CompleteUpload),
+    #[tag(14)]
+    AbortUpload { bucket: BucketId, key: String, upload: UploadId },
+
+    /// Creates the bucket of the owner's drive. Idempotent, like `CreateBucket`.
+    #[tag(15)]
+    CreateTree { name: String },
+    #[tag(16)]
+    Tree { bucket: BucketId, author: Author, quota_bytes: Option<u64>, change: TreeChange },
+    /// Like `Tree`, but paths begin at an entry other than the root.
+    #[tag(36)]
+    TreeBelow { below: Below, bucket: BucketId, author: Author, quota_bytes: Option<u64>, change: TreeChange },
+    /// Like `Tree`, by a member of the shared `folder`, who is the author. Paths begin at this folder, and changes that
+    /// the member's role does not allow are refused.
+    #[tag(60)]
+    TreeShared { folder: EntryId, bucket: BucketId, author: Author, quota_bytes: Option<u64>, change: TreeChange },
+    /// Notes that the owner of these records may have access to a folder of the user `by`, so that the folder can be
+    /// found. Repeating it renews the time of the note.
+    #[tag(61)]
+    NoteShared { by: UserId, folder: EntryId },
+    /// Removes the note, unless it was renewed since `noted_ms`.
+    #[tag(62)]
+    ForgetShared { by: UserId, folder: EntryId, noted_ms: u64 },
+
+    /// Also deletes expired grants.
+    #[tag(20)]
+    CreateGrant { grant: GrantRecord },
+    #[tag(21)]
+    RenewGrant(RenewGrant),
+    #[tag(22)]
+    TouchGrant(TouchGrant),
+    #[tag(23)]
+    RevokeGrant { grant: GrantId },
+
+    #[tag(30)]
+    SetReplication(SetReplication),
+    #[tag(31)]
+    PutReplica(PutReplica),
+    #[tag(34)]
+    SetReplicaTags(SetReplicaTags),
+    #[tag(32)]
+    SettleOutbox(SettleOutbox),
+    #[tag(33)]
+    RefillOutbox { bucket: BucketId, refill: RefillOutbox },
+    #[tag(35)]
+    MirrorBucket(MirrorBucket),
+
+    #[tag(37)]
+    SetLifecycle(SetLifecycle),
+    #[tag(38)]
+    ExpireVersions(ExpireVersions),
+
+    #[tag(44)]
+    SetNotifications(SetNotifications),
+    #[tag(45)]
+    SettleEvents(SettleEvents),
+    /// Like `PutObject`, but sends a different event, because the client used another operation.
+    #[tag(46)]
+    PutObjectAs { event: EventKind, put: PutObject },
+
+    /// Deletes the bucket with its contents, unless something is locked. Its rows are deleted later (`ClearBucket`).
+    #[tag(70)]
+    DropBucket { bucket: BucketId },
+    #[tag(71)]
+    ClearBucket(ClearBucket),
+}

@@ -1,0 +1,193 @@
+//! Records of regions, which are other clusters, and of users who follow to them (docs/internals/regions.md).
+
+pub(crate) mod accounts;
+pub(crate) mod apply;
+pub mod query;
+
+use bytes::Bytes;
+
+use crate::account::{AccessKeyRecord, PasswordHash};
+use crate::field::{Field, Record};
+use crate::id::{BucketId, ClusterId, TokenId, UserId};
+use crate::lifecycle::LifecycleRecord;
+use crate::object::Pairs;
+
+// Records of regions: other clusters that this one sends to and receives from (docs/internals/regions.md).
+
+/// Another region that an operator added.
+#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[record("region record")]
+pub struct RegionRecord {
+    pub region: NewRegion,
+    /// Limit for sending to it, for all nodes together.
+    pub bytes_per_second: Option<u64>,
+    /// Nothing is sent to it. What it sends is accepted.
+    pub paused: bool,
+    /// Identifies a peering, with the cluster's id: a region that was removed and added again is a new one.
+    pub added_ms: u64,
+}
+
+impl RegionRecord {
+    pub fn name(&self) -> &str {
+        &self.region.name
+    }
+}
+
+// Other regions, and the tokens with which they are peered.
+
+/// What two regions tell each other about themselves.
+#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[record("region")]
+pub struct NewRegion {
+    /// The name that replication rules use.
+    pub name: String,
+    pub cluster: ClusterId,
+    /// Each is `https://HOST:PORT`; any of them will do.
+    pub urls: Vec<String>,
+    /// The certificate (DER) of its authority. Only holders of certificates from it are accepted as this region.
+    pub authority: Bytes,
+}
+
+/// A token that introduces one region. The secret half is only in the token's text.
+#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[record("region token record")]
+pub struct RegionTokenRecord {
+    pub token: TokenId,
+    pub created_ms: u64,
+    pub expires_ms: u64,
+    pub used_by: Option<ClusterId>,
+}
+
+/// `None` leaves a value as it is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Field)]
+pub struct RegionUpdate {
+    pub paused: Option<bool>,
+    pub bytes_per_second: Option<Option<u64>>,
+}
+
+// Records of users who follow to other regions, and of those who came from one (docs/internals/regions.md).
+
+/// SHA-256 of what a home sends about a user or a bucket. An equal digest means that nothing changed.
+pub type MirrorDigest = [u8; 32];
+
+/// The state of this cluster's users, keys and passwords as a whole.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Field, Record)]
+#[record("accounts record")]
+pub struct AccountsRecord {
+    /// Raised by every change of them.
+    pub revision: u64,
+}
+
+/// The agreement with another region about users. There is none while users follow in neither direction.
+#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[record("region accounts record")]
+pub struct RegionAccountsRecord {
+    /// Users of this cluster follow to that region.
+    pub sends: bool,
+    /// Users of that region are accepted here.
+    pub takes: bool,
+    /// Changes each time that an operator sets the agreement.
+    pub agreement: u64,
+    pub report: AccountsReport,
+    /// The greatest revision that the region has sent. Older ones are refused.
+    pub heard: u64,
+}
+
+/// How far a region is with this cluster's users, and the problems it had.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Field)]
+pub struct AccountsReport {
+    /// The revision of this cluster's accounts that it has.
+    pub told: u64,
+    /// Why it accepts no users; empty if it does.
+    pub refusal: String,
+    /// The first users that were left out there, and why.
+    pub left_out: Pairs,
+    /// The number of all users that were left out.
+    pub left_out_count: u64,
+}
+
+/// A user of another region, by its number there.
+#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[record("mirrored user record")]
+pub struct MirroredUserRecord {
+    /// The user's number here, even if the user was deleted here.
+    pub user: UserId,
+    /// The digest that its home sent last.
+    pub digest: MirrorDigest,
+    /// Access keys that came from there.
+    pub keys: Vec<String>,
+    /// Access keys from there that belong to somebody else here.
+    pub keys_taken: Vec<String>,
+}
+
+/// The cluster that a user came from.
+#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[record("user home record")]
+pub struct UserHomeRecord {
+    pub cluster: ClusterId,
+}
+
+/// The settings of a bucket that follow, besides its versioning.
+#[derive(Clone, Debug, Default, PartialEq, Field)]
+pub struct MirroredSettings {
+    pub tags: Pairs,
+    pub cors: Bytes,
+    /// Empty: the bucket has none.
+    pub policy: String,
+    pub lifecycle: LifecycleRecord,
+}
+
+/// A bucket whose settings follow those of one in another region.
+#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[record("mirrored bucket record")]
+pub struct MirroredBucketRecord {
+    pub digest: MirrorDigest,
+}
+
+// Changes of users and buckets that follow to other regions (docs/internals/regions.md).
+
+// Changes of users and buckets that follow to other regions.
+
+/// The home that sends its users, and the revision that they are from. Refused if users of that region are not accepted
+/// here, or a newer revision was seen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub struct HomeRevision {
+    pub home: ClusterId,
+    pub revision: u64,
+}
+
+/// A user of another region as it is at home. An unchanged digest changes nothing. Refused if somebody else has the
+/// name here.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct MirrorUser {
+    pub from: HomeRevision,
+    pub user: MirroredUser,
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct MirroredUser {
+    /// The user's number at home, also in `keys`.
+    pub number: UserId,
+    pub name: String,
+    pub enabled: bool,
+    pub quota_bytes: Option<u64>,
+    /// `None`: the user has no password at home, and keeps one that was set here.
+    pub password: Option<PasswordHash>,
+    /// Sealed under the master key of this cluster.
+    pub keys: Vec<AccessKeyRecord>,
+    pub digest: MirrorDigest,
+}
+
+/// The settings that the bucket takes from one in another region, besides versioning. An unchanged digest changes
+/// nothing.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct MirrorBucket {
+    pub bucket: BucketId,
+    pub settings: MirroredSettings,
+    pub digest: MirrorDigest,
+}
+
+#[cfg(test)]
+pub(crate) mod mirror_test;
+#[cfg(test)]
+pub(crate) mod region_test;

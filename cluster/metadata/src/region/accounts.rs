@@ -1,0 +1,206 @@
+//! Mirror: users who follow to other regions, and those of other regions here (docs/internals/regions.md).
+//! Owns: which users another region may change, and when: only those that came from it, and only after their home
+//! changed them.
+//! Invariant: a name or an access key that belongs to somebody else stays as it is.
+
+use onggi_storage_engine::format::Level;
+
+use crate::account::{self, AccessKeyRecord, PasswordRecord, SetPassword, UserRecord};
+use crate::apply::{Decision, Draft};
+use crate::bucket::draft::BucketDraft;
+use crate::bucket::{Versioning, set_policy};
+use crate::id::{OwnerKey, UserId};
+use crate::key::SystemSpace;
+use crate::lifecycle::{self, SetLifecycle};
+use crate::outcome::{Outcome, Refusal};
+use crate::region::{
+    AccountsRecord, AccountsReport, HomeRevision, MirrorBucket, MirrorUser, MirroredBucketRecord, MirroredSettings,
+    MirroredUser, MirroredUserRecord, RegionAccountsRecord, UserHomeRecord, query,
+};
+use crate::system_change::SystemChange;
+
+/// Whether other regions may have to be told about the change. Changes of regions count, because they decide which
+/// users are this cluster's own.
+pub(crate) fn concerns_accounts(change: &SystemChange) -> bool {
+    matches!(
+        change,
+        SystemChange::CreateUser { .. }
+            | SystemChange::UpdateUser { .. }
+            | SystemChange::DeleteUser { .. }
+            | SystemChange::CreateAccessKey { .. }
+            | SystemChange::UpdateAccessKey { .. }
+            | SystemChange::DeleteAccessKey { .. }
+            | SystemChange::SetPassword(_)
+            | SystemChange::AdmitRegion { .. }
+            | SystemChange::AddRegion { .. }
+            | SystemChange::RemoveRegion { .. }
+            | SystemChange::AgreeAccounts { .. }
+    )
+}
+
+pub(crate) fn raise_revision(draft: &mut Draft<'_>) -> Decision<()> {
+    let AccountsRecord { revision } = draft.get(&SystemSpace.accounts())?.unwrap_or_default();
+    draft.put(SystemSpace.accounts(), &AccountsRecord { revision: revision + 1 });
+    Ok(())
+}
+
+/// Repeating an agreement starts anew: everything is compared.
+pub(crate) fn agree(draft: &mut Draft<'_>, region: &str, sends: bool, takes: bool) -> Decision<Outcome> {
+    if !draft.exists(&SystemSpace.region(region))? {
+        return Err(Refusal::NoSuchRegion.into());
+    }
+    let key = SystemSpace.region_accounts(region);
+    if sends || takes {
+        let agreement = draft.next_clock();
+        let report = AccountsReport::default();
+        draft.put(key, &RegionAccountsRecord { sends, takes, agreement, report, heard: 0 });
+    } else {
+        draft.delete(key);
+    }
+    Ok(Outcome::Done)
+}
+
+/// A report about an agreement that was replaced is ignored.
+pub(crate) fn report(
+    draft: &mut Draft<'_>,
+    region: &str,
+    agreement: u64,
+    report: &AccountsReport,
+) -> Decision<Outcome> {
+    let key = SystemSpace.region_accounts(region);
+    let standing: Option<RegionAccountsRecord> = draft.get(&key)?;
+    if let Some(standing) = standing.filter(|standing| standing.agreement == agreement) {
+        draft.put(key, &RegionAccountsRecord { report: report.clone(), ..standing });
+    }
+    Ok(Outcome::Done)
+}
+
+pub(crate) fn hear(draft: &mut Draft<'_>, from: HomeRevision) -> Decision<Outcome> {
+    let regions = query::regions(draft.view())?;
+    let region = regions.iter().find(|known| known.region.cluster == from.home).ok_or(Refusal::AccountsNotTaken)?;
+    let key = SystemSpace.region_accounts(region.name());
+    let standing: Option<RegionAccountsRecord> = draft.get(&key)?;
+    let standing = standing.filter(|standing| standing.takes).ok_or(Refusal::AccountsNotTaken)?;
+    if from.revision < standing.heard {
+        return Err(Refusal::StaleAccounts.into());
+    }
+    if from.revision > standing.heard {
+        draft.put(key, &RegionAccountsRecord { heard: from.revision, ..standing });
+    }
+    Ok(Outcome::Done)
+}
+
+pub(crate) fn mirror_user(draft: &mut Draft<'_>, change: &MirrorUser) -> Decision<Outcome> {
+    let MirrorUser { from, user: told } = change;
+    hear(draft, *from)?;
+    let place = SystemSpace.mirrored_user(&from.home, told.number);
+    let before: Option<MirroredUserRecord> = draft.get(&place)?;
+    let is_news = before.as_ref().is_none_or(|before| before.digest != told.digest);
+    let standing: Option<UserRecord> = match &before {
+        Some(before) => draft.get(&SystemSpace.user(before.user))?,
+        None => None,
+    };
+    let user = match standing {
+        // A home that was set back to a backup gives out numbers again.
+        Some(standing) if standing.name != told.name || standing.admin => return Err(Refusal::UserExists.into()),
+        Some(standing) => standing.id,
+        // Deleted here, and not changed at home since.
+        None if !is_news => return Ok(Outcome::UserMirrored { keys_taken: Vec::new() }),
+        None => {
+            let user = account::apply::add_user(draft, &told.name, false, told.quota_bytes)?;
+            draft.put(SystemSpace.user_home(user), &UserHomeRecord { cluster: from.home });
+            user
+        }
+    };
+    let (keys, keys_taken) = before.map(|before| (before.keys, before.keys_taken)).unwrap_or_default();
+    let after = if is_news {
+        account::apply::update_user(draft, user, Some(told.enabled), Some(told.quota_bytes))?;
+        set_password(draft, user, told)?;
+        let is_gone = |key: &&String| told.keys.iter().all(|told| told.access_key != **key);
+        for key in keys.iter().filter(is_gone) {
+            remove_key(draft, user, key)?;
+        }
+        put_keys(draft, user, told.keys.iter())?
+    } else {
+        // Nothing changed at home. Only keys that belonged to somebody else before are tried again.
+        let missing = told.keys.iter().filter(|key| keys_taken.contains(&key.access_key));
+        let (added, keys_taken) = put_keys(draft, user, missing)?;
+        ([keys, added].concat(), keys_taken)
+    };
+    let (keys, keys_taken) = after;
+    draft.put(place, &MirroredUserRecord { user, digest: told.digest, keys, keys_taken: keys_taken.clone() });
+    Ok(Outcome::UserMirrored { keys_taken })
+}
+
+/// The user was deleted at home. One who owns buckets is disabled instead; it still counts as that region's, and is not
+/// sent back.
+pub(crate) fn forget_user(draft: &mut Draft<'_>, from: HomeRevision, number: UserId) -> Decision<Outcome> {
+    hear(draft, from)?;
+    let place = SystemSpace.mirrored_user(&from.home, number);
+    let Some(known) = draft.get::<MirroredUserRecord>(&place)? else {
+        return Ok(Outcome::Done);
+    };
+    draft.delete(place);
+    if !draft.exists(&SystemSpace.user(known.user))? {
+        return Ok(Outcome::Done);
+    }
+    for key in &known.keys {
+        remove_key(draft, known.user, key)?;
+    }
+    match account::query::owns_bucket_name(draft.view(), known.user)? {
+        true => account::apply::update_user(draft, known.user, Some(false), None),
+        false => account::apply::delete_user(draft, known.user),
+    }
+}
+
+pub(crate) fn mirror_bucket(draft: &mut Draft<'_>, owner: OwnerKey, change: &MirrorBucket) -> Decision<Outcome> {
+    let BucketDraft { draft, space, mut record, .. } = BucketDraft::open_objects(draft, owner, change.bucket)?;
+    let told: Option<MirroredBucketRecord> = draft.get(&space.mirrored())?;
+    if told.is_none_or(|told| told.digest != change.digest) {
+        let MirroredSettings { tags, cors, policy, lifecycle } = change.settings.clone();
+        record.versioning = Versioning::Enabled;
+        (record.tags, record.cors) = (tags, cors);
+        draft.put(space.bucket(), &record);
+        draft.put(space.mirrored(), &MirroredBucketRecord { digest: change.digest });
+        // The policy may be older there than the newest actions.
+        set_policy(BucketDraft::open_objects(draft, owner, change.bucket)?, &policy, Level::FIRST)?;
+        lifecycle::apply::set_rules(draft, owner, &SetLifecycle { bucket: change.bucket, lifecycle })?;
+    }
+    Ok(Outcome::Done)
+}
+
+/// A changed password also ends the user's app passwords, because the old one may have leaked.
+fn set_password(draft: &mut Draft<'_>, user: UserId, told: &MirroredUser) -> Decision<()> {
+    let standing: Option<PasswordRecord> = draft.get(&SystemSpace.password(user))?;
+    if let Some(hash) = told.password.clone().filter(|hash| standing.is_none_or(|standing| standing.hash != *hash)) {
+        account::apply::set_password(draft, &SetPassword { user, hash, ends_app_passwords: true, expected: None })?;
+    }
+    Ok(())
+}
+
+/// Returns the keys that were stored, and those that belong to somebody else.
+fn put_keys<'k>(
+    draft: &mut Draft<'_>,
+    user: UserId,
+    keys: impl Iterator<Item = &'k AccessKeyRecord>,
+) -> Decision<(Vec<String>, Vec<String>)> {
+    let (mut put, mut taken) = (Vec::new(), Vec::new());
+    for key in keys {
+        let standing: Option<AccessKeyRecord> = draft.get(&SystemSpace.access_key(&key.access_key))?;
+        if standing.is_some_and(|standing| standing.user != user) {
+            taken.push(key.access_key.clone());
+        } else {
+            account::apply::put_key(draft, &AccessKeyRecord { user, ..key.clone() });
+            put.push(key.access_key.clone());
+        }
+    }
+    Ok((put, taken))
+}
+
+fn remove_key(draft: &mut Draft<'_>, user: UserId, access_key: &str) -> Decision<()> {
+    let standing: Option<AccessKeyRecord> = draft.get(&SystemSpace.access_key(access_key))?;
+    if let Some(standing) = standing.filter(|standing| standing.user == user) {
+        account::apply::remove_key(draft, &standing);
+    }
+    Ok(())
+}

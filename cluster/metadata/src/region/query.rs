@@ -1,0 +1,104 @@
+//! Other regions, their tokens, and the users who follow to them.
+
+use std::ops::{ControlFlow, RangeInclusive};
+
+use onggi_storage_engine::format::Record;
+
+use crate::account::UserRecord;
+use crate::error::Result;
+use crate::id::{ClusterId, UserId};
+use crate::key::{self, Key, SystemKey, SystemSpace};
+use crate::membership::query::records;
+use crate::region::{
+    AccountsRecord, MirroredUserRecord, RegionAccountsRecord, RegionRecord, RegionTokenRecord, UserHomeRecord,
+};
+use crate::view::{MetadataView, record};
+
+// Other regions, and the tokens that introduce them, read from the system group.
+
+/// All regions, by name.
+pub fn regions(view: &dyn MetadataView) -> Result<Vec<RegionRecord>> {
+    records(view, &SystemSpace.regions())
+}
+
+pub fn region(view: &dyn MetadataView, name: &str) -> Result<Option<RegionRecord>> {
+    record(view, &SystemSpace.region(name))
+}
+
+pub fn region_tokens(view: &dyn MetadataView) -> Result<Vec<RegionTokenRecord>> {
+    records(view, &SystemSpace.region_tokens())
+}
+
+// Users who follow to other regions, and those of other regions here, read from the system group.
+
+pub fn accounts_revision(view: &dyn MetadataView) -> Result<u64> {
+    let accounts: Option<AccountsRecord> = record(view, &SystemSpace.accounts())?;
+    Ok(accounts.unwrap_or_default().revision)
+}
+
+/// `None`: users follow in neither direction.
+pub fn region_accounts(view: &dyn MetadataView, region: &str) -> Result<Option<RegionAccountsRecord>> {
+    record(view, &SystemSpace.region_accounts(region))
+}
+
+/// The region of this name, if its users are accepted here.
+pub fn taken_home(view: &dyn MetadataView, name: &str) -> Result<Option<(RegionRecord, RegionAccountsRecord)>> {
+    let accounts = region_accounts(view, name)?.filter(|accounts| accounts.takes);
+    Ok(region(view, name)?.zip(accounts))
+}
+
+/// Regions that this cluster's users follow to, except paused ones.
+pub fn told_regions(view: &dyn MetadataView) -> Result<Vec<(String, RegionAccountsRecord)>> {
+    let mut told = Vec::new();
+    for region in regions(view)?.into_iter().filter(|region| !region.paused) {
+        let accounts = region_accounts(view, region.name())?.filter(|accounts| accounts.sends);
+        told.extend(accounts.map(|accounts| (region.region.name, accounts)));
+    }
+    Ok(told)
+}
+
+/// Whether the user follows to other regions. Administrators do not, nor do users whose home is a region on record.
+pub fn follows(view: &dyn MetadataView, user: &UserRecord) -> Result<bool> {
+    if user.admin {
+        return Ok(false);
+    }
+    Ok(match home_of(view, user.id)? {
+        Some(home) => regions(view)?.iter().all(|region| region.region.cluster != home),
+        None => true,
+    })
+}
+
+/// The cluster that the user came from; `None`: this one.
+pub fn home_of(view: &dyn MetadataView, user: UserId) -> Result<Option<ClusterId>> {
+    let home: Option<UserHomeRecord> = record(view, &SystemSpace.user_home(user))?;
+    Ok(home.map(|home| home.cluster))
+}
+
+/// Users of another region, by their numbers there.
+pub fn mirrored_users(
+    view: &dyn MetadataView,
+    home: &ClusterId,
+    numbers: RangeInclusive<u64>,
+) -> Result<Vec<(UserId, MirroredUserRecord)>> {
+    let range = SystemSpace.mirrored_users(home, numbers);
+    let mut users = Vec::new();
+    view.scan(range.bounds(), &mut |key, value| {
+        users.push(key::parse(key).and_then(|key| match key {
+            Key::System(SystemKey::MirroredUser { number, .. }) => Ok((number, MirroredUserRecord::from_bytes(value)?)),
+            other => Err(key::out_of_place(&other)),
+        }));
+        ControlFlow::Continue(())
+    })?;
+    users.into_iter().collect()
+}
+
+/// This cluster's users with these numbers.
+pub fn users_between(view: &dyn MetadataView, numbers: RangeInclusive<u64>) -> Result<Vec<UserRecord>> {
+    let range = SystemSpace.users_between(numbers);
+    let mut users = Vec::new();
+    view.scan(range.bounds(), &mut |_, value| {
+        users.push(UserRecord::from_bytes(value));
+        ControlFlow::Continue(())
+    })?;
+    Ok(users.into_iter().collect::<Result<_, _>>()?)
+}

@@ -1,0 +1,323 @@
+//! Records of replication: which versions other places should have, and which they lack (docs/internals/regions.md).
+
+pub(crate) mod apply;
+pub mod query;
+pub mod source;
+
+use onggi_storage_engine::error::{Error, Result};
+use onggi_storage_engine::format::{Decoder, Encoder};
+
+use crate::field::{Field, Record};
+use crate::id::{BucketId, UploadId, VersionId};
+use crate::object::command::NewContent;
+use crate::object::{Checksum, ETag, ObjectHeaders, Pairs};
+use crate::upload::PartReference;
+
+// Replication: rules, the outbox, and versions from other regions.
+
+/// The rules of a bucket. The record stays when all rules are removed, so that the number of a destination is never
+/// reused.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ReplicationRecord {
+    /// As the client gave it.
+    pub role: String,
+    pub rules: Vec<ReplicationRule>,
+    /// One for each rule, and for former rules that have something left to send.
+    pub destinations: Vec<RuleDestination>,
+    pub last_destination: u32,
+}
+
+/// The rules of the destinations follow all other fields.
+impl Record for ReplicationRecord {
+    const NAME: &'static str = "replication record";
+    const VERSION: u8 = 2;
+    const OLDEST: u8 = 2;
+
+    fn encode_fields(&self, encoder: &mut Encoder) {
+        let Self { role, rules, destinations, last_destination } = self;
+        role.write(encoder);
+        rules.write(encoder);
+        let numbered = destinations.iter().map(|known| (known.id, known.destination.clone()));
+        numbered.collect::<Vec<_>>().write(encoder);
+        last_destination.write(encoder);
+        destinations.iter().map(|known| known.rule.clone()).collect::<Vec<_>>().write(encoder);
+    }
+
+    fn decode_fields(_version: u8, decoder: &mut Decoder<'_>) -> Result<Self> {
+        let (role, rules) = (Field::read(decoder)?, Field::read(decoder)?);
+        let numbered: Vec<(DestinationId, Destination)> = Field::read(decoder)?;
+        let last_destination = Field::read(decoder)?;
+        let of_rules: Vec<String> = Field::read(decoder)?;
+        if of_rules.len() != numbered.len() {
+            return Err(Error::corrupt("a destination is of no rule"));
+        }
+        let named = |((id, destination), rule)| RuleDestination { id, rule, destination };
+        let destinations = numbered.into_iter().zip(of_rules).map(named).collect();
+        Ok(Self { role, rules, destinations, last_destination })
+    }
+}
+
+/// The destination of one rule. It has rows of its own, so that each rule shows how far it is behind.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RuleDestination {
+    pub id: DestinationId,
+    /// This rule may be gone. Then other rules name the destination, and only the remaining rows are sent.
+    pub rule: String,
+    pub destination: Destination,
+}
+
+/// The number of a destination within its bucket, never reused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Field)]
+pub struct DestinationId(pub u32);
+
+/// A bucket that should have copies.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Field)]
+pub struct Destination {
+    /// The name of the region; empty for this cluster.
+    pub region: String,
+    pub bucket: String,
+}
+
+/// A rule as in Amazon S3. `None`: the element was not given, which means "no".
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct ReplicationRule {
+    pub id: String,
+    /// If two matching rules have the same destination, the one with the greater priority decides.
+    pub priority: u32,
+    pub enabled: bool,
+    pub filter: RuleFilter,
+    pub destination: Destination,
+    /// The account that owns the destination, if the client named it.
+    pub account: Option<String>,
+    pub storage_class: Option<String>,
+    /// The client asked that copies belong to the owner of the destination, which is always the case.
+    pub owner_translated: bool,
+    pub delete_markers: Option<bool>,
+    pub existing_objects: Option<bool>,
+    pub replica_modifications: Option<bool>,
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct RuleFilter {
+    /// Written in the form without `Filter`, which always includes delete markers.
+    pub is_first_form: bool,
+    pub prefix: String,
+    /// All of these tags must match.
+    pub tags: Pairs,
+}
+
+/// What is known about a version in other places.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
+pub struct Replication {
+    pub state: ReplicationState,
+    /// Clock of the latest change of the tags. The later change wins in all regions. 0: the tags are as they were
+    /// written.
+    pub tags_clock: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
+pub enum ReplicationState {
+    /// No rule asks for the version, or those that did are gone, and no destination has it.
+    #[default]
+    #[tag(0)]
+    None,
+    /// Rules ask for the version in other places, or did.
+    #[tag(1)]
+    Sent {
+        /// Rows of the outbox that name the version.
+        rows: u32,
+        /// Rows that were given up, until an operator has them tried again.
+        dead_letters: u32,
+        /// A destination has the version.
+        has_arrived: bool,
+    },
+    /// Written elsewhere.
+    #[tag(2)]
+    Replica { arrived_ms: u64 },
+}
+
+/// A row of the outbox: the destination lacks the version, or its latest state.
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("outbox record")]
+pub struct OutboxRecord {
+    pub key: String,
+    pub version: VersionId,
+    /// Set if only these tags are sent. Without the version they do not restore it where it was deleted, nor wait for
+    /// it here.
+    pub tags: Option<ReplicaTags>,
+    pub bytes: u64,
+    /// When the version was written, or its tags changed.
+    pub since_ms: u64,
+}
+
+/// A row that was given up.
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("dead letter record")]
+pub struct DeadLetterRecord {
+    pub row: OutboxRecord,
+    pub reason: String,
+    pub given_up_ms: u64,
+}
+
+/// Counts of what one destination lacks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Field, Record)]
+#[record("outbox counts", version = 2)]
+pub struct OutboxCounts {
+    pub rows: u64,
+    pub bytes: u64,
+    pub dead_letters: u64,
+    /// Why it currently accepts nothing; empty if it does.
+    pub refusal: String,
+    /// The most rows since there were none, to show the progress.
+    pub rows_max: u64,
+}
+
+/// What is known about a version that does not exist here.
+#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[record("absent version record")]
+pub struct AbsentVersionRecord {
+    pub since_ms: u64,
+    pub why: Absence,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Field)]
+pub enum Absence {
+    /// It was deleted for good soon after it arrived, and must not come back.
+    #[tag(0)]
+    Removed,
+    /// It is on its way from one region, and these tags arrived first, from another one.
+    #[tag(1)]
+    TagsFirst(ReplicaTags),
+}
+
+/// The progress of adding versions from before the rules to the outbox, in the order of their keys.
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("resync record")]
+pub struct ResyncRecord {
+    pub begun_ms: u64,
+    /// Includes versions that came from elsewhere: the destination may be their source, and have lost them.
+    pub with_replicas: bool,
+    /// Where to continue: after this version of this key.
+    pub after: Option<(String, Option<VersionId>)>,
+    pub versions: u64,
+}
+
+/// Changed tags of a version.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Field)]
+pub struct ReplicaTags {
+    /// Clock of the group that made the change. Of two changes, the later one wins in all regions.
+    pub clock: u64,
+    pub tags: Pairs,
+}
+
+/// A version as it was written elsewhere, without the place of its bytes.
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("replica")]
+pub struct Replica {
+    pub key: String,
+    pub version: VersionId,
+    pub modified_ms: u64,
+    pub tags_clock: u64,
+    /// `None`: a delete marker.
+    pub object: Option<ReplicaObject>,
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct ReplicaObject {
+    pub bytes: u64,
+    pub etag: ETag,
+    pub checksum: Option<Checksum>,
+    pub headers: ObjectHeaders,
+    pub tags: Pairs,
+}
+
+// Changes of replication: the rules of a bucket, versions from elsewhere, and rows that the sender has settled.
+
+/// Empty `rules` remove them. Refused unless the bucket has versioning. If a rule newly asks for existing versions, the
+/// refill of its destination begins with this command.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct SetReplication {
+    pub bucket: BucketId,
+    pub role: String,
+    pub rules: Vec<ReplicationRule>,
+}
+
+/// Inserts a version that was written elsewhere. If its id exists here, at most its tags change.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct PutReplica {
+    pub bucket: BucketId,
+    pub replica: Replica,
+    pub content: ReplicaContent,
+    pub quota_bytes: Option<u64>,
+}
+
+/// Takes over tags that were changed elsewhere. If the version has not arrived yet, they are kept for it.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct SetReplicaTags {
+    pub bucket: BucketId,
+    pub key: String,
+    pub version: VersionId,
+    pub tags: ReplicaTags,
+}
+
+/// Where the bytes of a replica come from.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub enum ReplicaContent {
+    /// For a delete marker, and for a version that exists here.
+    #[tag(0)]
+    None,
+    #[tag(1)]
+    New(NewContent),
+    /// The same version in another bucket of the owner: its bytes get one more reference.
+    #[tag(2)]
+    SameAs { bucket: BucketId },
+    /// The bytes came in pieces, as an upload of the same key.
+    #[tag(3)]
+    Upload { upload: UploadId, parts: Vec<PartReference> },
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct SettleOutbox {
+    pub bucket: BucketId,
+    pub settled: Vec<Settled>,
+    /// Why a destination currently accepts nothing; empty: it accepts versions again.
+    pub refusal: Option<(DestinationId, String)>,
+}
+
+/// The result for one row.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct Settled {
+    pub destination: DestinationId,
+    pub clock: u64,
+    pub result: Settlement,
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub enum Settlement {
+    #[tag(0)]
+    Delivered,
+    /// It cannot be delivered: the destination or the version is gone.
+    #[tag(1)]
+    Dropped,
+    /// Not tried again until an operator asks for it.
+    #[tag(2)]
+    GivenUp { reason: String },
+}
+
+/// Adds versions to the outbox that are not added by writing them.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub enum RefillOutbox {
+    /// Begins with all versions that the rules ask for, whether the destination has them or not. Versions that came
+    /// from elsewhere are included only `with_replicas`.
+    #[tag(1)]
+    Begin { destination: DestinationId, with_replicas: bool },
+    /// Continues with the next `versions`.
+    #[tag(2)]
+    Step { destination: DestinationId, versions: u32 },
+    /// Tries up to `rows` dead letters again.
+    #[tag(3)]
+    Replay { destination: DestinationId, rows: u32 },
+}
+
+#[cfg(test)]
+pub(crate) mod replication_test;

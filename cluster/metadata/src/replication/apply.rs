@@ -1,0 +1,56 @@
+//! Replication: what `apply` records for other places, and what it accepts from them (docs/internals/regions.md).
+//! Owns: the rows of the outbox and their counts, the status of versions, the place of a replica.
+//! Does not own: sending (`region::sender`).
+//! Invariant: a row exists exactly while its version counts it, and is written in one batch with the change that it is
+//! about.
+
+mod outbox;
+mod put_replica;
+pub(crate) mod rows;
+mod rules;
+
+pub(crate) use put_replica::put_replica;
+pub(crate) use put_replica::set_replica_tags;
+pub(crate) use rows::refill;
+pub(crate) use rows::settle;
+pub(crate) use rules::set_rules;
+
+use std::ops::ControlFlow;
+
+use crate::apply::Decision;
+use crate::bucket::draft::BucketDraft;
+use crate::error::Result;
+use crate::outcome::Refusal;
+use crate::view::KeyRange;
+
+/// Outbox rows and absent versions that one command deletes with their bucket, so that a log entry has a bounded size.
+const LEFT_BEHIND_MAX: usize = 100_000;
+
+/// Deletes what replication has recorded in a bucket that is being deleted. `false`: only a part of the absent versions
+/// was deleted, and the bucket still exists; a write to it in between keeps it. Refused while there are too many outbox
+/// rows: the sender deletes those whose versions are gone.
+pub(crate) fn forget_bucket(bucket: &mut BucketDraft<'_, '_>) -> Decision<bool> {
+    let (all, memories) = (bucket.space.all_of_replication(), bucket.space.absent_versions());
+    let mut keys = first_keys(bucket, &all, LEFT_BEHIND_MAX + 1)?;
+    let is_all = keys.len() <= LEFT_BEHIND_MAX;
+    if !is_all {
+        let are_too_many_rows = keys.last().is_some_and(|last| *last < memories.from);
+        keys = if are_too_many_rows { Vec::new() } else { first_keys(bucket, &memories, LEFT_BEHIND_MAX)? };
+        if keys.is_empty() {
+            return Err(Refusal::BucketNotEmpty.into());
+        }
+    }
+    for key in keys {
+        bucket.draft.delete(key);
+    }
+    Ok(is_all)
+}
+
+fn first_keys(bucket: &BucketDraft<'_, '_>, range: &KeyRange, limit: usize) -> Result<Vec<Vec<u8>>> {
+    let mut keys = Vec::new();
+    bucket.draft.view().scan(range.bounds(), &mut |key, _| {
+        keys.push(key.to_vec());
+        if keys.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    Ok(keys)
+}

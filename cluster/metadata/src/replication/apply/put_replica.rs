@@ -1,0 +1,202 @@
+//! Put replica: inserts a version that was written elsewhere.
+//! Invariants: an id that exists here, or was deleted here for good, is not written again; a replica adds no row to the
+//! outbox.
+
+use std::collections::BTreeMap;
+
+use crate::apply::{Decision, Draft};
+use crate::bucket::Versioning;
+use crate::bucket::draft::BucketDraft;
+use crate::error::Result;
+use crate::id::{BucketId, OwnerKey, UploadId};
+use crate::object::command::VersionSelector;
+use crate::object::lock::ObjectLock;
+use crate::object::{self, Content, ObjectRecord, VersionKind, VersionOptions, VersionRecord};
+use crate::outcome::{Outcome, Refusal};
+use crate::replication::{
+    Absence, PutReplica, Replica, ReplicaContent, ReplicaObject, ReplicaTags, Replication, ReplicationState,
+    SetReplicaTags,
+};
+use crate::upload::apply::{At, PARTS_MAX};
+use crate::upload::complete::etag_of_parts;
+use crate::upload::{self, PartRecord, PartReference, UploadRecord};
+
+/// A clock that is further ahead would keep its writes above all others for as long.
+const CLOCK_AHEAD_MS_MAX: u64 = 60 * 60 * 1000;
+
+pub fn put_replica(draft: &mut Draft<'_>, owner: OwnerKey, put: &PutReplica) -> Decision<Outcome> {
+    let mut bucket = BucketDraft::open_objects(draft, owner, put.bucket)?;
+    let replica = &put.replica;
+    let clock = replica.version.clock().max(replica.tags_clock);
+    check(&bucket, clock)?;
+    bucket.draft.has_seen(clock);
+
+    let selector = VersionSelector::Id(replica.version);
+    let standing = object::query::version(bucket.draft.view(), owner, put.bucket, &replica.key, selector)?;
+    let absence = bucket.absence(replica.version)?;
+    if standing.is_some() || absence == Some(Absence::Removed) {
+        if let (Some((mut version, _)), Some(object)) = (standing, &replica.object) {
+            let tags = ReplicaTags { clock: replica.tags_clock, tags: object.tags.clone() };
+            if version.take_later_tags(&tags) {
+                bucket.replace_in_place(&replica.key, &version)?;
+            }
+        }
+        abandon(&mut bucket, put)?;
+        bucket.close(None)?;
+        return Ok(Outcome::ReplicaStands);
+    }
+    let kind = match &replica.object {
+        None => VersionKind::DeleteMarker,
+        Some(object) => match content(&mut bucket, put, object)? {
+            Some(content) => VersionKind::Object(with_content(object, content)),
+            None => return Ok(Outcome::ReplicaWanted),
+        },
+    };
+    let lock = match &kind {
+        VersionKind::Object(_) => bucket.new_lock(ObjectLock::NONE)?,
+        VersionKind::DeleteMarker => ObjectLock::NONE,
+    };
+    let state = ReplicationState::Replica { arrived_ms: bucket.draft.time_ms };
+    let mut record = VersionRecord {
+        version: replica.version,
+        is_null: false,
+        modified_ms: replica.modified_ms,
+        kind,
+        replication: Replication { state, tags_clock: replica.tags_clock },
+        lock,
+        // Access control lists are not replicated: the users of another region have other numbers there.
+        options: VersionOptions::default(),
+    };
+    if let Some(Absence::TagsFirst(tags)) = absence {
+        record.take_later_tags(&tags);
+        bucket.forget_absence(replica.version);
+    }
+    bucket.insert(&replica.key, &record)?;
+    bucket.close(put.quota_bytes)?;
+    Ok(Outcome::ReplicaStands)
+}
+
+/// `clock` is the latest one in the command.
+pub(crate) fn check(bucket: &BucketDraft<'_, '_>, clock: u64) -> Result<(), Refusal> {
+    if bucket.record.versioning != Versioning::Enabled {
+        return Err(Refusal::NotVersioned);
+    }
+    let written_ms = clock >> 16;
+    if written_ms > bucket.draft.time_ms.saturating_add(CLOCK_AHEAD_MS_MAX) {
+        return Err(Refusal::ClockAhead);
+    }
+    Ok(())
+}
+
+/// Deletes uploaded pieces of a version that does not need them.
+fn abandon(bucket: &mut BucketDraft<'_, '_>, put: &PutReplica) -> Result<()> {
+    let ReplicaContent::Upload { upload: id, .. } = &put.content else {
+        return Ok(());
+    };
+    let Some(record) = bucket.draft.get::<UploadRecord>(&bucket.space.upload(&put.replica.key, *id))? else {
+        return Ok(());
+    };
+    let space = bucket.space;
+    let parts = upload::query::parts(bucket.draft.view(), space.owner, space.bucket, *id, 0, PARTS_MAX)?;
+    upload::apply::remove_parts(bucket, *id, &parts)?;
+    upload::apply::remove_upload(bucket, &record);
+    Ok(())
+}
+
+/// The content of the replica, with its reference. `None`: the bytes were not sent.
+fn content(bucket: &mut BucketDraft<'_, '_>, put: &PutReplica, object: &ReplicaObject) -> Decision<Option<Content>> {
+    let owner = bucket.space.owner;
+    match &put.content {
+        ReplicaContent::None if object.bytes == 0 => Ok(Some(Content::Empty)),
+        ReplicaContent::None => Ok(None),
+        ReplicaContent::New(new) if new.bytes != object.bytes => Err(Refusal::SizeMismatch.into()),
+        ReplicaContent::New(new) => {
+            object::references::name_new(bucket.draft, owner, new)?;
+            Ok(Some(new.content.clone()))
+        }
+        ReplicaContent::SameAs { bucket: source } => {
+            let content = content_of_source(bucket, *source, &put.replica)?;
+            object::references::name_again(bucket.draft, owner, &content)?;
+            Ok(Some(content))
+        }
+        ReplicaContent::Upload { upload, parts } => joined(bucket, &put.replica.key, *upload, parts, object).map(Some),
+    }
+}
+
+fn content_of_source(bucket: &BucketDraft<'_, '_>, source: BucketId, replica: &Replica) -> Decision<Content> {
+    let selector = VersionSelector::Id(replica.version);
+    let found = object::query::version(bucket.draft.view(), bucket.space.owner, source, &replica.key, selector)?;
+    match found.map(|(version, _)| version.kind) {
+        Some(VersionKind::Object(object)) => Ok(object.content),
+        Some(VersionKind::DeleteMarker) | None => Err(Refusal::CopySourceGone.into()),
+    }
+}
+
+/// Turns the uploaded pieces into the object's content. They equal the source's bytes: each piece was checked on
+/// arrival, and the ETag of a multipart upload follows from its parts.
+fn joined(
+    bucket: &mut BucketDraft<'_, '_>,
+    key: &str,
+    id: UploadId,
+    listed: &[PartReference],
+    object: &ReplicaObject,
+) -> Decision<Content> {
+    let space = bucket.space;
+    let record = upload::apply::standing(bucket, At { key, upload: id })?;
+    let stored = upload::query::parts(bucket.draft.view(), space.owner, space.bucket, id, 0, PARTS_MAX)?;
+    let mut unselected: BTreeMap<u16, PartRecord> = stored.into_iter().map(|part| (part.number, part)).collect();
+    let selected = upload::complete::select(listed, &mut unselected)?;
+    if selected.iter().map(|part| part.bytes).sum::<u64>() != object.bytes {
+        return Err(Refusal::SizeMismatch.into());
+    }
+    if object.etag.parts.is_some() && etag_of_parts(&selected) != object.etag {
+        return Err(Refusal::ChecksumMismatch.into());
+    }
+    Ok(upload::complete::join(bucket, &record, &selected, unselected.into_values().collect())?)
+}
+
+fn with_content(object: &ReplicaObject, content: Content) -> ObjectRecord {
+    ObjectRecord {
+        bytes: object.bytes,
+        etag: object.etag,
+        content,
+        checksum: object.checksum.clone(),
+        headers: object.headers.clone(),
+        tags: object.tags.clone(),
+    }
+}
+
+// Replica tags: tags of a version that were changed elsewhere.
+
+/// Adds no row to the outbox: the region that took the change sends it to all others.
+pub fn set_replica_tags(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetReplicaTags) -> Decision<Outcome> {
+    let mut bucket = BucketDraft::open_objects(draft, owner, set.bucket)?;
+    check(&bucket, set.tags.clock)?;
+    bucket.draft.has_seen(set.tags.clock);
+    let selector = VersionSelector::Id(set.version);
+    match object::query::version(bucket.draft.view(), owner, set.bucket, &set.key, selector)? {
+        Some((mut version, _)) => {
+            if version.take_later_tags(&set.tags) {
+                bucket.replace_in_place(&set.key, &version)?;
+            }
+        }
+        None => bucket.keep_tags(set.version, &set.tags)?,
+    }
+    Ok(Outcome::ReplicaStands)
+}
+
+impl VersionRecord {
+    /// `false`: the version's tags are later. With equal clocks the greater tags win, which gives the same result in
+    /// all regions.
+    pub(crate) fn take_later_tags(&mut self, new: &ReplicaTags) -> bool {
+        let VersionKind::Object(object) = &mut self.kind else {
+            return false;
+        };
+        let are_later = (new.clock, &new.tags) > (self.replication.tags_clock, &object.tags);
+        if are_later {
+            object.tags.clone_from(&new.tags);
+            self.replication.tags_clock = new.clock;
+        }
+        are_later
+    }
+}

@@ -1,0 +1,252 @@
+//! Rows of the outbox that were delivered, given up or are needed again, and the memory of deleted versions.
+
+use std::ops::ControlFlow;
+
+use onggi_storage_engine::format::Record;
+
+use crate::apply::{Decision, Draft};
+use crate::bucket::draft::BucketDraft;
+use crate::error::Result;
+use crate::id::{BucketId, OwnerKey, VersionId};
+use crate::object::command::VersionSelector;
+use crate::object::query::{ListVersions, VersionsAfter};
+use crate::object::{self, VersionRecord};
+use crate::outcome::{Outcome, Refusal};
+use crate::replication::apply::outbox::Row;
+use crate::replication::{
+    Absence, AbsentVersionRecord, DeadLetterRecord, DestinationId, OutboxRecord, RefillOutbox, ReplicaTags,
+    ReplicationState, ResyncRecord, SettleOutbox, Settled, Settlement, query,
+};
+
+// Absent: what is remembered of versions that are not here, as long as another region may still send something about
+// them.
+
+/// A sender repeats itself if an answer was lost, and a version may arrive this long after its tags.
+const KEPT_MS: u64 = 7 * 24 * 60 * 60 * 1000;
+
+/// Expired records that are deleted with each new one. More than one, so that they do not pile up.
+const CLEARED_MAX: usize = 4;
+
+impl BucketDraft<'_, '_> {
+    pub(crate) fn absence(&self, version: VersionId) -> Result<Option<Absence>> {
+        let record: Option<AbsentVersionRecord> = self.draft.get(&self.space.absent_version(version))?;
+        Ok(record.map(|record| record.why))
+    }
+
+    pub(crate) fn forget_absence(&mut self, version: VersionId) {
+        self.draft.delete(self.space.absent_version(version));
+    }
+
+    /// Remembers a replica that was deleted for good, so that a repeated send does not restore it.
+    pub(crate) fn remember_removed(&mut self, removed: &VersionRecord) -> Result<()> {
+        match removed.replication.state {
+            ReplicationState::Replica { arrived_ms } if arrived_ms > self.forgotten_before() => {
+                self.remember(removed.version, Absence::Removed)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Keeps the tags of a version that has not arrived yet. Ignored if the version was deleted here.
+    pub(crate) fn keep_tags(&mut self, version: VersionId, tags: &ReplicaTags) -> Result<()> {
+        match self.absence(version)? {
+            Some(Absence::Removed) => Ok(()),
+            Some(Absence::TagsFirst(known)) if known >= *tags => Ok(()),
+            Some(Absence::TagsFirst(_)) | None => self.remember(version, Absence::TagsFirst(tags.clone())),
+        }
+    }
+
+    fn remember(&mut self, version: VersionId, why: Absence) -> Result<()> {
+        for place in self.old_absences()? {
+            self.draft.delete(place);
+        }
+        let record = AbsentVersionRecord { since_ms: self.draft.time_ms, why };
+        self.draft.put(self.space.absent_version(version), &record);
+        Ok(())
+    }
+
+    fn forgotten_before(&self) -> u64 {
+        self.draft.time_ms.saturating_sub(KEPT_MS)
+    }
+
+    fn old_absences(&self) -> Result<Vec<Vec<u8>>> {
+        let (mut old, before_ms) = (Vec::new(), self.forgotten_before());
+        // Sorted by version, and so nearly by time: all records after a young one are young.
+        self.draft.view().scan(self.space.absent_versions().bounds(), &mut |place, value| {
+            let is_old = AbsentVersionRecord::from_bytes(value).is_ok_and(|record| record.since_ms < before_ms);
+            if !is_old || old.len() == CLEARED_MAX {
+                return ControlFlow::Break(());
+            }
+            old.push(place.to_vec());
+            ControlFlow::Continue(())
+        })?;
+        Ok(old)
+    }
+}
+
+// Dead letters: outbox rows that were given up. An operator can have them tried again; they are deleted with their
+// destination.
+
+/// Limit of dead letters that one change of the rules deletes, so that its entry has a bounded size. The next change
+/// deletes more.
+const DROPPED_MAX: usize = 10_000;
+
+/// Turns up to `rows` dead letters back into outbox rows.
+pub(crate) fn replay(bucket: &mut BucketDraft<'_, '_>, destination: DestinationId, rows: u32) -> Decision<Outcome> {
+    let limit = rows as usize;
+    let letters = query::dead_letters(bucket.draft.view(), bucket.space, destination, limit + 1)?;
+    let more = letters.len() > limit;
+    for (clock, letter) in letters.into_iter().take(limit) {
+        if let Some(mut version) = take(bucket, destination, clock, &letter.row)? {
+            let row = Row { clock: bucket.draft.next_clock(), tags: letter.row.tags };
+            bucket.enqueue(&letter.row.key, &mut version, &[destination], row)?;
+            bucket.replace_in_place(&letter.row.key, &version)?;
+        }
+    }
+    Ok(Outcome::Refilled { more })
+}
+
+/// Deletes the dead letters of destinations that no rule names.
+pub(crate) fn drop_unnamed(bucket: &mut BucketDraft<'_, '_>) -> Result<()> {
+    let mut left = DROPPED_MAX;
+    for (destination, _) in query::outbox_counts(bucket.draft.view(), bucket.space)? {
+        if bucket.names(destination) {
+            continue;
+        }
+        let letters = query::dead_letters(bucket.draft.view(), bucket.space, destination, left)?;
+        left -= letters.len();
+        for (clock, letter) in letters {
+            if let Some(version) = take(bucket, destination, clock, &letter.row)? {
+                bucket.replace_in_place(&letter.row.key, &version)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Deletes a dead letter and returns its version, with its count lowered. `None`: the version was deleted for good.
+fn take(
+    bucket: &mut BucketDraft<'_, '_>,
+    destination: DestinationId,
+    clock: u64,
+    row: &OutboxRecord,
+) -> Result<Option<VersionRecord>> {
+    bucket.draft.delete(bucket.space.dead_letter(destination, clock));
+    bucket.count_rows(destination, |counts| counts.dead_letters = counts.dead_letters.saturating_sub(1))?;
+    let selector = VersionSelector::Id(row.version);
+    let found =
+        object::query::version(bucket.draft.view(), bucket.space.owner, bucket.space.bucket, &row.key, selector)?;
+    Ok(found.map(|(mut version, _)| {
+        version.replication.state.take_letter();
+        version
+    }))
+}
+
+// Settle: deletes rows that were delivered or never will be, and updates the state of their versions.
+
+/// A missing row was settled before, and is skipped.
+pub fn settle(draft: &mut Draft<'_>, owner: OwnerKey, settle: &SettleOutbox) -> Decision<Outcome> {
+    let mut bucket = BucketDraft::open_objects(draft, owner, settle.bucket)?;
+    for settled in &settle.settled {
+        settle_row(&mut bucket, settled)?;
+    }
+    if let Some((destination, refusal)) = &settle.refusal {
+        bucket.count_rows(*destination, |counts| counts.refusal.clone_from(refusal))?;
+    }
+    Ok(Outcome::Done)
+}
+
+fn settle_row(bucket: &mut BucketDraft<'_, '_>, settled: &Settled) -> Decision<()> {
+    let Settled { destination, clock, result } = settled;
+    let result = match result {
+        // The destination is gone, so nobody could have a dead letter tried again.
+        Settlement::GivenUp { .. } if !bucket.names(*destination) => &Settlement::Dropped,
+        result => result,
+    };
+    let Some(row) = bucket.take_row(*destination, *clock)? else {
+        return Ok(());
+    };
+    let selector = VersionSelector::Id(row.version);
+    let found =
+        object::query::version(bucket.draft.view(), bucket.space.owner, bucket.space.bucket, &row.key, selector)?;
+    let Some((mut version, _)) = found else {
+        // The version was deleted for good meanwhile.
+        return Ok(());
+    };
+    version.replication.state.settle(result);
+    bucket.replace_in_place(&row.key, &version)?;
+    if let Settlement::GivenUp { reason } = result {
+        let letter = DeadLetterRecord { row, reason: reason.clone(), given_up_ms: bucket.draft.time_ms };
+        bucket.draft.put(bucket.space.dead_letter(*destination, *clock), &letter);
+        bucket.count_rows(*destination, |counts| counts.dead_letters += 1)?;
+    }
+    Ok(())
+}
+
+// Refill: adds outbox rows for versions from before the rules, for versions that a destination lost, and for dead
+// letters.
+
+pub fn refill(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId, refill: &RefillOutbox) -> Decision<Outcome> {
+    let mut bucket = BucketDraft::open_objects(draft, owner, bucket)?;
+    match *refill {
+        RefillOutbox::Begin { destination, with_replicas } => begin(&mut bucket, destination, with_replicas),
+        RefillOutbox::Step { destination, versions } => step(&mut bucket, destination, versions),
+        RefillOutbox::Replay { destination, rows } => replay(&mut bucket, destination, rows),
+    }
+}
+
+/// Restarts a refill that is in progress.
+pub(crate) fn begin(
+    bucket: &mut BucketDraft<'_, '_>,
+    destination: DestinationId,
+    with_replicas: bool,
+) -> Decision<Outcome> {
+    let filled = bucket.rules.as_ref().and_then(|rules| rules.filled_under(destination));
+    let destination = filled.ok_or(Refusal::NoSuchDestination)?;
+    let record = ResyncRecord { begun_ms: bucket.draft.time_ms, with_replicas, after: None, versions: 0 };
+    bucket.draft.put(bucket.space.resync(destination), &record);
+    Ok(Outcome::Done)
+}
+
+fn step(bucket: &mut BucketDraft<'_, '_>, destination: DestinationId, versions: u32) -> Decision<Outcome> {
+    let place = bucket.space.resync(destination);
+    let Some(mut resync) = bucket.draft.get::<ResyncRecord>(&place)? else {
+        return Ok(Outcome::Refilled { more: false });
+    };
+    let list = ListVersions {
+        after: resync.after.take().map(|(key, version)| VersionsAfter { key, version }),
+        limit: versions as usize,
+        ..ListVersions::default()
+    };
+    let page = object::query::list_versions(bucket.draft.view(), bucket.space.owner, bucket.space.bucket, &list)?;
+    for mut listed in page.versions {
+        resync.versions += 1;
+        if is_wanted(bucket, destination, &listed.key, &listed.record, resync.with_replicas) {
+            let row = Row::of_version(bucket.draft.next_clock());
+            // The row is added under this number, whichever rule wants the version: once these rows are gone, the
+            // sender asks for more.
+            bucket.enqueue(&listed.key, &mut listed.record, &[destination], row)?;
+            bucket.replace_in_place(&listed.key, &listed.record)?;
+        }
+    }
+    let more = page.next.is_some();
+    match page.next {
+        Some(VersionsAfter { key, version }) => {
+            bucket.draft.put(place, &ResyncRecord { after: Some((key, version)), ..resync })
+        }
+        None => bucket.draft.delete(place),
+    }
+    Ok(Outcome::Refilled { more })
+}
+
+fn is_wanted(
+    bucket: &BucketDraft<'_, '_>,
+    destination: DestinationId,
+    key: &str,
+    record: &VersionRecord,
+    with_replicas: bool,
+) -> bool {
+    let came_from_elsewhere = matches!(record.replication.state, ReplicationState::Replica { .. });
+    let rules = bucket.rules.as_ref();
+    (with_replicas || !came_from_elsewhere) && rules.is_some_and(|rules| rules.want_at(destination, key, &record.kind))
+}

@@ -1,0 +1,336 @@
+//! Rules: which destinations get a version.
+//! If several matching rules have the same destination, the one with the greatest priority decides (Amazon S3,
+//! "Replication configuration", "Priority"). A delete marker has no tags, so no rule with tags matches it.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use crate::apply::{Decision, Draft};
+use crate::bucket::Versioning;
+use crate::bucket::draft::BucketDraft;
+use crate::id::OwnerKey;
+use crate::object::{Pairs, VersionKind};
+use crate::outcome::{Outcome, Refusal};
+use crate::replication::apply::rows;
+use crate::replication::{
+    Destination, DestinationId, ReplicationRecord, ReplicationRule, ReplicationState, RuleDestination, SetReplication,
+    query,
+};
+
+pub fn set_rules(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetReplication) -> Decision<Outcome> {
+    let mut bucket = BucketDraft::open_objects(draft, owner, set.bucket)?;
+    if bucket.record.versioning != Versioning::Enabled {
+        return Err(Refusal::NotVersioned.into());
+    }
+    // Replicas would lack the locks, and later changes of locks would not follow.
+    if bucket.record.object_lock.is_some() && !set.rules.is_empty() {
+        return Err(Refusal::ObjectLockStands.into());
+    }
+    let before = bucket.rules.take().unwrap_or_default();
+    let mut record = ReplicationRecord { role: set.role.clone(), rules: set.rules.clone(), ..before.clone() };
+    let (view, space) = (bucket.draft.view(), bucket.space);
+    let lacking: Vec<_> = query::outbox_counts(view, space)?.into_iter().map(|(id, _)| id).collect();
+    let mut filled = Vec::new();
+    for known in &record.destinations {
+        filled.extend(query::resync(view, space, known.id)?.map(|_| known.id));
+    }
+    number_destinations(&mut record, |id| lacking.contains(&id) || filled.contains(&id));
+    let to_fill = record.newly_filled(&before);
+    bucket.draft.put(bucket.space.replication(), &record);
+    bucket.rules = Some(record);
+    rows::drop_unnamed(&mut bucket)?;
+    for destination in to_fill {
+        rows::begin(&mut bucket, destination, false)?;
+    }
+    Ok(Outcome::Done)
+}
+
+/// A destination that is still named keeps its numbers and their rows. `is_needed`: something is still to be sent under
+/// the number.
+fn number_destinations(record: &mut ReplicationRecord, is_needed: impl Fn(DestinationId) -> bool) {
+    let ReplicationRecord { rules, destinations, last_destination, .. } = record;
+    let has_rule = |known: &RuleDestination| rules.iter().any(|rule| known.is_of(rule));
+    destinations.retain(|known| rules.iter().any(|rule| rule.destination == known.destination));
+    for rule in rules.iter() {
+        if destinations.iter().any(|known| known.is_of(rule)) {
+            continue;
+        }
+        // A renamed rule keeps its number and rows.
+        let left = destinations.iter_mut().find(|known| known.destination == rule.destination && !has_rule(known));
+        if let Some(left) = left {
+            left.rule.clone_from(&rule.id);
+            continue;
+        }
+        *last_destination += 1;
+        let (id, destination) = (DestinationId(*last_destination), rule.destination.clone());
+        destinations.push(RuleDestination { id, rule: rule.id.clone(), destination });
+    }
+    destinations.retain(|known| has_rule(known) || is_needed(known.id));
+}
+
+impl RuleDestination {
+    fn is_of(&self, rule: &ReplicationRule) -> bool {
+        self.rule == rule.id && self.destination == rule.destination
+    }
+}
+
+impl ReplicationRecord {
+    /// The destination that has this number, among others if several rules name it.
+    fn destination(&self, id: DestinationId) -> Option<&Destination> {
+        self.destinations.iter().find(|known| known.id == id).map(|known| &known.destination)
+    }
+
+    fn number_of(&self, rule: &ReplicationRule) -> Option<DestinationId> {
+        self.destinations.iter().find(|known| known.is_of(rule)).map(|known| known.id)
+    }
+
+    /// `false`: the destination is only kept for what its former rule has left to send.
+    pub fn has_rule(&self, known: &RuleDestination) -> bool {
+        self.rules.iter().any(|rule| known.is_of(rule))
+    }
+
+    /// The one number of the same destination under which a refill runs, so that each version is checked once,
+    /// whichever rules send it.
+    pub(crate) fn filled_under(&self, id: DestinationId) -> Option<DestinationId> {
+        let sought = self.destination(id)?;
+        self.destinations.iter().find(|known| known.destination == *sought).map(|known| known.id)
+    }
+
+    /// The destinations that get existing versions by these rules, and did not by those `before`.
+    fn newly_filled(&self, before: &ReplicationRecord) -> Vec<DestinationId> {
+        let is_new = |known: &&RuleDestination| {
+            let is_first = self.filled_under(known.id) == Some(known.id);
+            is_first && self.fills(&known.destination) && !before.fills(&known.destination)
+        };
+        self.destinations.iter().filter(is_new).map(|known| known.id).collect()
+    }
+
+    fn fills(&self, destination: &Destination) -> bool {
+        let fills = |rule: &ReplicationRule| rule.enabled && rule.existing_objects == Some(true);
+        self.rules.iter().any(|rule| rule.destination == *destination && fills(rule))
+    }
+
+    /// Whether any rule wants the version at the destination of `id`.
+    pub fn want_at(&self, id: DestinationId, key: &str, kind: &VersionKind) -> bool {
+        let sought = self.destination(id);
+        self.wanted_at(key, kind).into_iter().any(|wanted| self.destination(wanted) == sought)
+    }
+
+    /// The destinations of a version that was just written.
+    pub fn wanted_at(&self, key: &str, kind: &VersionKind) -> Vec<DestinationId> {
+        match kind {
+            VersionKind::Object(object) => self.deciding(key, Some(&object.tags), |_| true),
+            VersionKind::DeleteMarker => self.deciding(key, None, ReplicationRule::sends_delete_markers),
+        }
+    }
+
+    /// The destinations of changed tags: all that the old or the new tags select. One that lacks the version does not
+    /// get it this way: as in Amazon S3, the tags at the time of the write decide.
+    pub fn tags_wanted_at(&self, key: &str, old: &Pairs, new: &Pairs, state: ReplicationState) -> Vec<DestinationId> {
+        let sends = |rule: &ReplicationRule| match state {
+            ReplicationState::Replica { .. } => rule.replica_modifications == Some(true),
+            _ => true,
+        };
+        let mut wanted = self.deciding(key, Some(old), sends);
+        wanted.extend(self.deciding(key, Some(new), sends));
+        wanted.sort_unstable();
+        wanted.dedup();
+        wanted
+    }
+
+    /// For each destination, the matching rule with the greatest priority decides whether it `sends` this.
+    fn deciding(
+        &self,
+        key: &str,
+        tags: Option<&Pairs>,
+        sends: impl Fn(&ReplicationRule) -> bool,
+    ) -> Vec<DestinationId> {
+        let mut matching: Vec<_> = self.rules.iter().filter(|rule| rule.matches(key, tags)).collect();
+        matching.sort_by_key(|rule| Reverse(rule.priority));
+        let mut decided = BTreeSet::new();
+        matching.retain(|rule| decided.insert((&rule.destination.region, &rule.destination.bucket)) && sends(rule));
+        let mut numbers: Vec<_> = matching.into_iter().filter_map(|rule| self.number_of(rule)).collect();
+        numbers.sort_unstable();
+        numbers
+    }
+}
+
+impl ReplicationRule {
+    fn matches(&self, key: &str, tags: Option<&Pairs>) -> bool {
+        let has_tags = self.filter.tags.iter().all(|tag| tags.is_some_and(|tags| tags.contains(tag)));
+        self.enabled && key.starts_with(&self.filter.prefix) && has_tags
+    }
+
+    fn sends_delete_markers(&self) -> bool {
+        self.filter.is_first_form || self.delete_markers == Some(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::bucket::BucketSetting;
+    use crate::id::BucketId;
+    use crate::key::BucketSpace;
+    use crate::owner_change::OwnerChange;
+    use crate::replication::RefillOutbox;
+    use crate::replication::RuleFilter;
+    use crate::replication::apply::rules::*;
+    use crate::test_group::{TestGroup, owner};
+    use crate::testing::put_object;
+
+    fn rule(bucket: &str, priority: u32, prefix: &str, tags: &[(&str, &str)]) -> ReplicationRule {
+        let tags = tags.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        ReplicationRule {
+            id: format!("{bucket}-{priority}"),
+            priority,
+            enabled: true,
+            filter: RuleFilter { is_first_form: false, prefix: prefix.to_owned(), tags },
+            destination: Destination { region: String::new(), bucket: bucket.to_owned() },
+            account: None,
+            storage_class: None,
+            owner_translated: false,
+            delete_markers: None,
+            existing_objects: None,
+            replica_modifications: None,
+        }
+    }
+
+    fn record(rules: Vec<ReplicationRule>) -> ReplicationRecord {
+        let mut record = ReplicationRecord { rules, ..ReplicationRecord::default() };
+        number_destinations(&mut record, |_| false);
+        record
+    }
+
+    fn objects(record: &ReplicationRecord, key: &str, tags: &[(&str, &str)]) -> Vec<u32> {
+        let tags = tags.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        record.deciding(key, Some(&tags), |_| true).iter().map(|number| number.0).collect()
+    }
+
+    fn markers(record: &ReplicationRecord, key: &str) -> Vec<u32> {
+        record.wanted_at(key, &VersionKind::DeleteMarker).iter().map(|number| number.0).collect()
+    }
+
+    #[test]
+    fn prefix_and_all_tags_must_match_and_the_rule_be_enabled() {
+        let off = ReplicationRule { enabled: false, ..rule("off", 1, "", &[]) };
+        let record = record(vec![rule("all", 1, "", &[]), rule("logs", 2, "logs/", &[("keep", "1"), ("a", "b")]), off]);
+        assert_eq!(objects(&record, "x", &[]), [1]);
+        assert_eq!(objects(&record, "logs/x", &[("keep", "1")]), [1]);
+        assert_eq!(objects(&record, "logs/x", &[("a", "b"), ("keep", "1"), ("c", "d")]), [1, 2]);
+        assert_eq!(objects(&record, "log", &[("a", "b"), ("keep", "1")]), [1]);
+    }
+
+    #[test]
+    fn of_two_rules_with_one_destination_the_greater_priority_decides() {
+        let with_markers = |rule: ReplicationRule, sent| ReplicationRule { delete_markers: Some(sent), ..rule };
+        let (all, logs) = (rule("there", 1, "", &[]), rule("there", 2, "logs/", &[]));
+        let record = record(vec![with_markers(logs, false), with_markers(all, true)]);
+        assert_eq!(markers(&record, "x"), [2]);
+        assert_eq!(markers(&record, "logs/x"), [] as [u32; 0]);
+        assert_eq!((objects(&record, "x", &[]), objects(&record, "logs/x", &[])), (vec![2], vec![1]));
+    }
+
+    #[test]
+    fn delete_markers_follow_rules_of_the_first_form_and_none_with_tags() {
+        let mut first_form = rule("first", 0, "a", &[]);
+        first_form.filter.is_first_form = true;
+        let tagged = ReplicationRule { delete_markers: Some(true), ..rule("tagged", 1, "", &[("a", "b")]) };
+        let record = record(vec![first_form, tagged, rule("silent", 2, "", &[])]);
+        assert_eq!(markers(&record, "a"), [1]);
+        assert_eq!(markers(&record, "b"), [] as [u32; 0]);
+    }
+
+    #[test]
+    fn tags_go_where_the_version_was_and_where_it_shall_be() {
+        let pair = |value: &str| vec![("to".to_owned(), value.to_owned())];
+        let two_way = ReplicationRule { replica_modifications: Some(true), ..rule("c", 3, "", &[("to", "a")]) };
+        let record = record(vec![rule("a", 1, "", &[("to", "a")]), rule("b", 2, "", &[("to", "b")]), two_way]);
+        let at = |state| record.tags_wanted_at("k", &pair("a"), &pair("b"), state);
+        assert_eq!(at(ReplicationState::None), [1, 2, 3].map(DestinationId));
+        assert_eq!(at(ReplicationState::Replica { arrived_ms: 1 }), [3].map(DestinationId));
+    }
+
+    fn numbers(record: &ReplicationRecord) -> Vec<(u32, &str, &str)> {
+        let known = record.destinations.iter();
+        known.map(|known| (known.id.0, known.rule.as_str(), known.destination.bucket.as_str())).collect()
+    }
+
+    #[test]
+    fn a_number_is_never_given_to_another_destination() {
+        let mut record = record(vec![rule("a", 1, "", &[]), rule("b", 2, "", &[])]);
+        record.rules = vec![rule("c", 1, "", &[]), rule("b", 2, "x", &[])];
+        number_destinations(&mut record, |_| true);
+        record.rules.push(rule("a", 3, "", &[]));
+        number_destinations(&mut record, |_| true);
+        assert_eq!(numbers(&record), [(2, "b-2", "b"), (3, "c-1", "c"), (4, "a-3", "a")]);
+    }
+
+    #[test]
+    fn what_a_rule_has_left_to_send_stays_while_others_send_there() {
+        let mut record = record(vec![rule("a", 1, "", &[]), rule("a", 2, "logs/", &[]), rule("b", 3, "", &[])]);
+        assert_eq!(numbers(&record), [(1, "a-1", "a"), (2, "a-2", "a"), (3, "b-3", "b")]);
+        // The same rule under another name, and one rule less.
+        record.rules = vec![rule("a", 7, "", &[])];
+        number_destinations(&mut record, |id| id == DestinationId(2));
+        assert_eq!(numbers(&record), [(1, "a-7", "a"), (2, "a-2", "a")]);
+        assert_eq!(objects(&record, "logs/x", &[]), [1]);
+        assert_eq!(record.destinations.iter().map(|known| record.has_rule(known)).collect::<Vec<_>>(), [true, false]);
+        number_destinations(&mut record, |_| false);
+        assert_eq!(numbers(&record), [(1, "a-7", "a")]);
+    }
+
+    fn with_bucket() -> (TestGroup, BucketId) {
+        let mut group = TestGroup::new();
+        let created = group.commit(OwnerChange::CreateBucket { name: "b".to_owned(), location: String::new() });
+        let Outcome::BucketCreated { bucket } = created else { panic!("{created:?}") };
+        group.commit(OwnerChange::SetBucketSetting { bucket, setting: BucketSetting::Versioning(Versioning::Enabled) });
+        (group, bucket)
+    }
+
+    #[test]
+    fn each_rule_has_rows_of_its_own_and_the_first_those_of_a_resync() {
+        let (mut group, bucket) = with_bucket();
+        let rules = vec![rule("there", 1, "", &[]), rule("there", 2, "logs/", &[])];
+        group.commit(OwnerChange::SetReplication(SetReplication { bucket, role: String::new(), rules }));
+        for key in ["x", "logs/x", "logs/y"] {
+            group.commit(OwnerChange::PutObject(put_object(bucket, key)));
+        }
+        let rows = |group: &TestGroup| {
+            let counts = query::outbox_counts(&group.records, BucketSpace::new(owner(), bucket)).unwrap();
+            counts.into_iter().map(|(id, counts)| (id.0, counts.rows, counts.rows_max)).collect::<Vec<_>>()
+        };
+        assert_eq!(rows(&group), [(1, 1, 1), (2, 2, 2)]);
+        // Either rule can be named: both are filled together.
+        let begin = RefillOutbox::Begin { destination: DestinationId(2), with_replicas: true };
+        for refill in [begin, RefillOutbox::Step { destination: DestinationId(1), versions: 10 }] {
+            group.commit(OwnerChange::RefillOutbox { bucket, refill });
+        }
+        assert_eq!(rows(&group), [(1, 4, 4), (2, 2, 2)]);
+    }
+
+    /// Returns the destinations that are being refilled, and ends their refills.
+    fn filled_by(group: &mut TestGroup, bucket: BucketId, rules: Vec<ReplicationRule>) -> Vec<u32> {
+        let set = SetReplication { bucket, role: String::new(), rules };
+        assert_eq!(group.commit(OwnerChange::SetReplication(set)), Outcome::Done);
+        let space = BucketSpace::new(owner(), bucket);
+        let is_filled = |number: &u32| query::resync(&group.records, space, DestinationId(*number)).unwrap().is_some();
+        let filled: Vec<u32> = (1..=9).filter(is_filled).collect();
+        for number in &filled {
+            group.records.delete(&space.resync(DestinationId(*number)));
+        }
+        filled
+    }
+
+    #[test]
+    fn what_was_there_is_sent_once_for_each_rule_that_newly_asks_for_it() {
+        let (mut group, bucket) = with_bucket();
+        let existing = |rule: ReplicationRule| ReplicationRule { existing_objects: Some(true), ..rule };
+        let off = |rule: ReplicationRule| ReplicationRule { enabled: false, ..rule };
+        let (a, b) = (|| existing(rule("a", 1, "", &[])), || existing(rule("b", 2, "", &[])));
+        assert_eq!(filled_by(&mut group, bucket, vec![a(), off(b()), rule("c", 3, "", &[])]), [1]);
+        assert_eq!(filled_by(&mut group, bucket, vec![a(), off(b())]), [] as [u32; 0], "not newly asked for");
+        assert_eq!(filled_by(&mut group, bucket, vec![a(), b()]), [2]);
+        assert_eq!(filled_by(&mut group, bucket, vec![]), [] as [u32; 0]);
+        assert_eq!(filled_by(&mut group, bucket, vec![a()]), [4], "added again, with a new number");
+    }
+}

@@ -1,0 +1,86 @@
+//! The current state of a version, with everything that is needed to send it.
+
+use crate::error::{Error, ErrorKind, Result};
+use crate::id::{BucketId, OwnerKey, VersionId};
+use crate::object::command::VersionSelector;
+use crate::object::{self, Content, VersionKind};
+use crate::replication::{OutboxRecord, Replica, ReplicaObject, ReplicaTags};
+use crate::upload::{self, PartRecord};
+use crate::view::MetadataView;
+
+/// Enough for the parts of an upload, and for the pieces of a file in a drive.
+const PARTS_MAX: usize = 60_000;
+
+#[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "tags seldom change afterwards")]
+pub enum Source {
+    Version(SourceVersion),
+    Tags { key: String, version: VersionId, tags: ReplicaTags },
+}
+
+#[derive(Clone, Debug)]
+pub struct SourceVersion {
+    pub replica: Replica,
+    /// `Empty` for a delete marker.
+    pub content: Content,
+    /// Parts of a completed multipart upload, in order.
+    pub parts: Vec<PartRecord>,
+}
+
+impl Source {
+    /// Returns `None` if the version was permanently deleted.
+    pub fn read(
+        view: &dyn MetadataView,
+        owner: OwnerKey,
+        bucket: BucketId,
+        row: &OutboxRecord,
+    ) -> Result<Option<Self>> {
+        let (key, version) = (row.key.clone(), row.version);
+        if let Some(tags) = row.tags.clone() {
+            return Ok(Some(Self::Tags { key, version, tags }));
+        }
+        let found = object::query::version(view, owner, bucket, &row.key, VersionSelector::Id(version))?;
+        let Some((version, _)) = found else {
+            return Ok(None);
+        };
+        let (object, content) = match version.kind {
+            VersionKind::DeleteMarker => (None, Content::Empty),
+            VersionKind::Object(object) => {
+                let sent = ReplicaObject {
+                    bytes: object.bytes,
+                    etag: object.etag,
+                    checksum: object.checksum,
+                    headers: object.headers,
+                    tags: object.tags,
+                };
+                (Some(sent), object.content)
+            }
+        };
+        let replica = Replica {
+            key,
+            version: version.version,
+            modified_ms: version.modified_ms,
+            tags_clock: version.replication.tags_clock,
+            object,
+        };
+        Ok(Some(Self::Version(SourceVersion { replica, parts: parts(view, owner, &content)?, content })))
+    }
+}
+
+impl SourceVersion {
+    pub fn bytes(&self) -> u64 {
+        self.replica.object.as_ref().map_or(0, |object| object.bytes)
+    }
+}
+
+/// Returns the parts of a completed upload in order, and nothing for other content.
+pub fn parts(view: &dyn MetadataView, owner: OwnerKey, content: &Content) -> Result<Vec<PartRecord>> {
+    let Content::Parts { bucket, upload } = *content else {
+        return Ok(Vec::new());
+    };
+    let parts = upload::query::parts(view, owner, bucket, upload, 0, PARTS_MAX)?;
+    match parts.is_empty() {
+        true => Err(Error::new(ErrorKind::Corrupt, format!("the parts of upload {upload} are missing"))),
+        false => Ok(parts),
+    }
+}

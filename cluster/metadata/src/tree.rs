@@ -1,0 +1,436 @@
+//! Records of a tree: its entries, their revisions, its feed, its trash, its upload sessions and share links
+//! (docs/internals/file-tree.md).
+
+pub(crate) mod apply;
+pub mod command;
+pub mod query;
+pub mod twins;
+
+use bytes::Bytes;
+
+use crate::field::{Field, Record};
+use crate::id::{EntryId, LinkId, UploadId, UserId};
+use crate::object::{Checksum, Content, ETag, ObjectHeaders, Pairs};
+use crate::tree::command::AutoRename;
+
+// Trees: entries, revisions, the feed, the trash, upload sessions, share links.
+
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("tree record")]
+pub struct TreeRecord {
+    pub created_ms: u64,
+    /// The last entry number given out.
+    pub last_entry: u64,
+    /// The seq of the last change, at which a new cursor begins.
+    pub seq: u64,
+    /// Rows of the feed up to this seq may be gone: an older cursor starts over.
+    pub feed_floor: u64,
+    /// Bytes that open sessions and uploads announced and have not sent yet, and that copies in progress have not
+    /// copied yet.
+    pub reserved_bytes: u64,
+    pub trash: Totals,
+}
+
+/// Totals of the contents of a folder, or of the trash.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
+pub struct Totals {
+    pub files: u64,
+    pub folders: u64,
+    /// Bytes of the head revisions.
+    pub bytes: u64,
+    /// All revisions but the heads.
+    pub revisions: u64,
+    pub revision_bytes: u64,
+}
+
+/// A name as it was given (NFC), and folded. Names with equal folded forms are the same. The proposer folds them.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Field)]
+pub struct EntryName {
+    pub name: String,
+    pub key: String,
+}
+
+/// The names below the root, from the top down; empty for the root.
+pub type TreePath = Vec<EntryName>;
+
+/// An entry without its name, which is in its key.
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("entry record")]
+pub struct EntryRecord {
+    pub id: EntryId,
+    pub created_ms: u64,
+    /// The seq of its own last change. Entries below a folder that arrived whole keep an older one.
+    pub changed_seq: u64,
+    pub kind: EntryKind,
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+#[expect(clippy::large_enum_variant, reason = "almost every entry is a file")]
+pub enum EntryKind {
+    #[tag(1)]
+    Folder(FolderRecord),
+    #[tag(2)]
+    File(FileRecord),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Field)]
+pub struct FolderRecord {
+    /// The greatest seq of a change of the folder or below it.
+    pub subtree_seq: u64,
+    /// Its last change brought its contents along: the folder was moved, copied or restored.
+    pub arrived_whole: bool,
+    pub totals: Totals,
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct FileRecord {
+    pub head: RevisionRecord,
+    /// The number of revisions besides the head.
+    pub revisions: u64,
+    pub revision_bytes: u64,
+}
+
+/// One state of a file's contents.
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("revision record")]
+pub struct RevisionRecord {
+    /// The seq of the commit that made it.
+    pub rev: u64,
+    pub bytes: u64,
+    pub content: Content,
+    pub etag: ETag,
+    pub checksum: Option<Checksum>,
+    /// SHA-256 of the SHA-256s of its 4 MiB blocks (Dropbox's `content_hash`). Unknown for parts that came through S3.
+    pub content_hash: Option<[u8; 32]>,
+    pub headers: ObjectHeaders,
+    pub tags: Pairs,
+    pub modified_ms: u64,
+    /// The time of the file on the client's own disk, as the client reports it.
+    pub client_modified_ms: Option<u64>,
+    pub author: Author,
+    pub reason: RevisionReason,
+    /// Never thinned out.
+    pub keep: bool,
+    pub label: String,
+}
+
+/// The user who made a change, and the device.
+#[derive(Clone, Debug, PartialEq, Eq, Field)]
+pub struct Author {
+    pub user: UserId,
+    /// The name that the device gives itself, such as "web" or "laptop"; empty if it gives none.
+    pub device: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub enum RevisionReason {
+    #[tag(1)]
+    Upload,
+    #[tag(2)]
+    Copy,
+    #[tag(3)]
+    Restore,
+}
+
+/// The place of an entry.
+#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[record("place record")]
+pub enum PlaceRecord {
+    #[tag(1)]
+    Live { parent: EntryId, name: EntryName },
+    /// The entry itself was deleted; entries below it are `Live` under it.
+    #[tag(2)]
+    Trashed { seq: u64 },
+}
+
+/// A place where an entry was, and until when.
+#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[record("stood record")]
+pub struct FormerPlaceRecord {
+    pub until_ms: u64,
+    pub place: FormerPlace,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Field)]
+pub enum FormerPlace {
+    #[tag(1)]
+    Folder { parent: EntryId, name: EntryName },
+    /// The entry itself was in the trash.
+    #[tag(2)]
+    Trash,
+}
+
+/// How far a tree was before its first change in a span of time (`MomentRecord::SPAN_MS`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
+#[record("moment record")]
+pub struct MomentRecord {
+    pub seq: u64,
+    pub last_entry: u64,
+}
+
+impl MomentRecord {
+    /// The number of a span is its first millisecond divided by this.
+    pub const SPAN_MS: u64 = 600_000;
+}
+
+/// Recent deletes of devices (docs/files/sharing.md). The device that deleted last is at the end.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Field, Record)]
+#[record("brake record")]
+pub struct BrakeRecord {
+    pub devices: Vec<DeviceDeletes>,
+}
+
+/// The deletes of one device since the beginning of its minute.
+#[derive(Clone, Debug, PartialEq, Eq, Field)]
+pub struct DeviceDeletes {
+    pub device: String,
+    pub since_ms: u64,
+    /// The tree's seq before the first of them.
+    pub since_seq: u64,
+    pub deletes: u64,
+    /// Entries that went to the trash, with those below them.
+    pub entries: u64,
+    /// Entries of the largest of the deletes.
+    pub largest: u64,
+    /// Entries that the tree had before.
+    pub of_entries: u64,
+    /// Since when its deletes are refused, until the owner decides.
+    pub held_ms: Option<u64>,
+    /// Until when its deletes are not counted, because the owner allowed them.
+    pub allowed_until_ms: u64,
+}
+
+/// The entry that has a folded name in a folder.
+#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[record("name record")]
+pub struct NameRecord {
+    pub name: String,
+    pub is_folder: bool,
+}
+
+/// A row of the feed.
+#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[record("change record")]
+pub enum ChangeRecord {
+    #[tag(1)]
+    Entry(EntryId),
+    #[tag(2)]
+    Vacated { parent: EntryId, key: String },
+}
+
+/// The last entry that left a place, by a move or into the trash.
+#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[record("vacated record")]
+pub struct VacatedRecord {
+    pub seq: u64,
+    pub time_ms: u64,
+    pub entry: EntryId,
+    pub name: String,
+    pub was_folder: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("trash record")]
+pub struct TrashRecord {
+    pub seq: u64,
+    pub trashed_ms: u64,
+    pub by: Author,
+    /// The place that it was deleted from.
+    pub parent: EntryId,
+    pub name: EntryName,
+    /// The path at that time, to show to people.
+    pub path: String,
+    pub entry: EntryRecord,
+    /// Purging has begun: the item cannot be restored.
+    pub purging: bool,
+}
+
+/// A copy of a large folder that is made in steps. No path leads to its contents.
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("copy record")]
+pub struct CopyRecord {
+    /// The path at which the copy will be linked.
+    pub to: TreePath,
+    pub rename: Option<AutoRename>,
+    /// The folder at its top, with the totals of its contents so far. It has no `place` yet.
+    pub folder: EntryRecord,
+    /// Folders below it, each inside the one before, that may still get entries.
+    pub open: Vec<OpenFolder>,
+    /// Bytes of the original that are still to be copied, which count against the quota.
+    pub reserved: u64,
+    /// The time of the last step.
+    pub changed_ms: u64,
+    /// Removal has begun: no entries can be added.
+    pub purging: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct OpenFolder {
+    pub name: EntryName,
+    pub entry: EntryRecord,
+}
+
+/// An upload of one file in pieces.
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("session record")]
+pub struct SessionRecord {
+    pub session: UploadId,
+    pub kind: SessionKind,
+    pub created_ms: u64,
+    pub expires_ms: u64,
+    /// The announced size.
+    pub bytes: Option<u64>,
+    /// Bytes stored so far; in a sequential session also the next offset.
+    pub received: u64,
+    /// Announced bytes that have not arrived yet, which count against the quota.
+    pub reserved: u64,
+    pub parts: u16,
+    /// The session accepts no more bytes.
+    pub closed: bool,
+    /// Data that the service needs to finish it: target, mode, headers.
+    pub details: Bytes,
+    /// Running hashes, in the service's own form.
+    pub state: Bytes,
+    pub finished: Option<FinishedSession>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub enum SessionKind {
+    /// Each piece begins where the previous one ended.
+    #[tag(1)]
+    Sequential,
+    /// Pieces in any order, each beginning at a multiple of 4 MiB.
+    #[tag(2)]
+    Concurrent,
+}
+
+/// A piece of a concurrent session: the digests of its blocks, in the service's own form.
+#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[record("session part record")]
+pub struct SessionPartRecord {
+    pub state: Bytes,
+}
+
+/// The reserve of a multipart upload through S3 that announced its size.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
+#[record("upload reserve record")]
+pub struct UploadReserveRecord {
+    pub bytes: u64,
+    /// Bytes of the parts that have arrived.
+    pub received: u64,
+}
+
+impl UploadReserveRecord {
+    /// Bytes that have not arrived yet, which count against the quota.
+    pub fn reserved(self) -> u64 {
+        self.bytes.saturating_sub(self.received)
+    }
+}
+
+/// The result of a finished session, to answer a repeated finish.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct FinishedSession {
+    pub path: String,
+    pub entry: EntryRecord,
+}
+
+#[derive(Clone, PartialEq, Field, Record)]
+#[record("link record")]
+pub struct LinkRecord {
+    pub link: LinkId,
+    /// SHA-256 of the secret in the link's address.
+    pub secret_hash: [u8; 32],
+    pub entry: EntryId,
+    pub role: LinkRole,
+    pub created_ms: u64,
+    pub created_by: Author,
+    pub expires_ms: Option<u64>,
+    /// Argon2id, PHC string.
+    pub password: Option<String>,
+    pub downloads_max: Option<u64>,
+    pub downloads: u64,
+}
+
+impl std::fmt::Debug for LinkRecord {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("LinkRecord")
+            .field("link", &self.link)
+            .field("entry", &self.entry)
+            .field("role", &self.role)
+            .field("expires_ms", &self.expires_ms)
+            .finish_non_exhaustive()
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub enum LinkRole {
+    #[tag(1)]
+    View,
+    #[tag(2)]
+    Edit,
+    /// Upload only: existing files are not shown.
+    #[tag(3)]
+    Drop,
+}
+
+/// A user who has access to a folder of somebody else (docs/internals/file-tree.md).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
+#[record("member record")]
+pub struct MemberRecord {
+    pub role: MemberRole,
+    pub since_ms: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub enum MemberRole {
+    #[tag(1)]
+    Viewer,
+    #[tag(2)]
+    Editor,
+}
+
+/// Where a user finds a folder of somebody else. It gives no access.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
+#[record("shared record")]
+pub struct SharedRecord {
+    pub noted_ms: u64,
+}
+
+impl EntryRecord {
+    pub fn is_folder(&self) -> bool {
+        matches!(self.kind, EntryKind::Folder(_))
+    }
+
+    pub fn file(&self) -> Option<&FileRecord> {
+        match &self.kind {
+            EntryKind::File(file) => Some(file),
+            EntryKind::Folder(_) => None,
+        }
+    }
+
+    pub fn folder(&self) -> Option<&FolderRecord> {
+        match &self.kind {
+            EntryKind::Folder(folder) => Some(folder),
+            EntryKind::File(_) => None,
+        }
+    }
+
+    /// The totals of the entry and everything below it.
+    pub fn totals(&self) -> Totals {
+        match &self.kind {
+            EntryKind::Folder(folder) => Totals { folders: folder.totals.folders + 1, ..folder.totals },
+            EntryKind::File(file) => Totals {
+                files: 1,
+                folders: 0,
+                bytes: file.head.bytes,
+                revisions: file.revisions,
+                revision_bytes: file.revision_bytes,
+            },
+        }
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tree_check;
+#[cfg(test)]
+pub(crate) mod tree_test;

@@ -1,0 +1,120 @@
+//! Changes of a tree: files and folders, revisions, the trash, upload sessions, share links
+//! (docs/internals/file-tree.md).
+//! Owns: which module decides which change.
+//! Invariant: `entry`, `entry_name` and `place` agree one to one, and totals equal a full scan.
+
+pub(crate) mod draft;
+
+use crate::apply::{Decision, Draft};
+use crate::bucket::{self, Versioning};
+use crate::id::{BucketId, EntryId, OwnerKey};
+use crate::outcome::{Outcome, Refusal};
+use crate::tree::apply::draft::TreeDraft;
+use crate::tree::command::{Below, TreeChange};
+use crate::tree::{Author, twins};
+
+mod below;
+mod brake;
+mod copy;
+mod feed;
+mod finish;
+mod link;
+pub(crate) mod member;
+mod purge;
+mod revision;
+mod rewind;
+mod session;
+mod target;
+mod trash;
+
+/// A change of one tree, with the parameters that all changes have.
+pub(crate) struct Change<'c> {
+    pub(crate) bucket: BucketId,
+    pub(crate) author: &'c Author,
+    pub(crate) quota_bytes: Option<u64>,
+    pub(crate) begin: Begin<'c>,
+    pub(crate) change: &'c TreeChange,
+}
+
+/// Where the paths of a change begin.
+#[derive(Clone, Copy)]
+pub(crate) enum Begin<'c> {
+    Root,
+    Below(&'c Below),
+    /// At this folder: the author is a member of it, and may change nothing else.
+    Shared(EntryId),
+}
+
+pub(crate) fn create(draft: &mut Draft<'_>, owner: OwnerKey, name: &str) -> Decision<Outcome> {
+    let standing = bucket::query::bucket(draft.view(), owner, name)?;
+    if standing.is_some_and(|bucket| bucket.versioning != Versioning::Revisions) {
+        return Err(Refusal::WrongBucketKind.into());
+    }
+    let created = bucket::apply::create(draft, owner, name, "", Versioning::Revisions)?;
+    if let Outcome::BucketCreated { bucket } = created {
+        draft::found(draft, owner, bucket)?;
+    }
+    Ok(created)
+}
+
+pub(crate) fn change(draft: &mut Draft<'_>, owner: OwnerKey, change: &Change<'_>) -> Decision<Outcome> {
+    let mut tree = TreeDraft::open(draft, owner, change.bucket, change.author)?;
+    let outcome = match change.begin {
+        Begin::Below(below) => {
+            below::check(&tree, below)?;
+            if let Some(kept) = &below.kept {
+                let copy = below::placed(&tree, below.folder, &below::copy_of(kept))?;
+                decide(&mut tree, &copy)?;
+            }
+            let placed = below::placed(&tree, below.folder, change.change)?;
+            decide(&mut tree, &placed)?
+        }
+        Begin::Shared(folder) => {
+            let shared = member::admit(&tree, folder, change.change)?;
+            shared.shown(decide(&mut tree, &shared.change)?)
+        }
+        Begin::Root => decide(&mut tree, change.change)?,
+    };
+    tree.close(change.quota_bytes)?;
+    Ok(outcome)
+}
+
+fn decide(tree: &mut TreeDraft<'_, '_>, change: &TreeChange) -> Decision<Outcome> {
+    match change {
+        TreeChange::PutFile(put) => target::put_file(tree, put),
+        TreeChange::CreateFolder { path, rename } => trash::create_folder(tree, path, rename.as_ref()),
+        TreeChange::Move { from, to, rename } => trash::relocate(tree, from, to, rename.as_ref()),
+        TreeChange::Copy { from, rev, to, rename } => copy::copy(tree, from, *rev, to, rename.as_ref()),
+        TreeChange::Trash { at, expected_rev } => trash::trash(tree, at, *expected_rev),
+        TreeChange::Untrash { trashed, to, rename } => trash::untrash(tree, *trashed, to.as_ref(), rename.as_ref()),
+        TreeChange::Purge { trashed, limit } => purge::purge(tree, *trashed, *limit),
+        TreeChange::Restore { entry, rev } => revision::restore(tree, *entry, *rev),
+        TreeChange::MarkRevision { entry, rev, keep, label } => {
+            revision::mark(tree, *entry, *rev, *keep, label.as_deref())
+        }
+        TreeChange::RemoveRevision { entry, rev } => revision::remove(tree, *entry, *rev),
+        TreeChange::CreateSession(create) => session::create(tree, create),
+        TreeChange::AppendSession(append) => session::append(tree, append),
+        TreeChange::FinishSession(finish) => finish::finish_session(tree, finish),
+        TreeChange::AbortSession { session } => session::abort(tree, *session),
+        TreeChange::CreateUpload(create) => session::create_upload(tree, create),
+        TreeChange::CompleteUpload(complete) => finish::complete_upload(tree, complete),
+        TreeChange::CreateLink { link } => link::create(tree, link),
+        TreeChange::UpdateLink { link, update } => link::update(tree, *link, update),
+        TreeChange::RemoveLink { link } => link::remove(tree, *link),
+        TreeChange::CountDownload { link } => link::count_download(tree, *link),
+        TreeChange::TrimFeed { before_ms, limit } => feed::trim(tree, *before_ms, *limit),
+        TreeChange::Delete { at, expected_rev, brake } => brake::delete(tree, at, *expected_rev, *brake),
+        TreeChange::ReleaseDevice { device, allowed_until_ms } => brake::release(tree, device, *allowed_until_ms),
+        TreeChange::Rewind(rewind) => rewind::rewind(tree, rewind),
+        TreeChange::BeginCopy { from, to, rename } => copy::begin_copy(tree, *from, to, rename.as_ref()),
+        TreeChange::FillCopy { copy, entries } => copy::fill_copy(tree, *copy, entries),
+        TreeChange::LinkCopy { copy } => copy::link_copy(tree, *copy),
+        TreeChange::DropCopy { copy, limit } => copy::drop_copy(tree, *copy, *limit),
+        TreeChange::NoteTwins(note) => twins::note(tree, note),
+        TreeChange::LeaveMark { by, mark } => twins::leave_mark(tree, by, *mark),
+        TreeChange::DeclareSession { session, bytes } => session::declare(tree, *session, *bytes),
+        TreeChange::SetMember { folder, user, role } => member::set(tree, *folder, *user, *role),
+        TreeChange::RemoveMember { folder, user } => member::remove(tree, *folder, *user),
+    }
+}

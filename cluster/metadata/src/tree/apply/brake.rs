@@ -1,0 +1,104 @@
+//! Brake: a device that deletes most of a tree is held until the owner decides (docs/files/sharing.md).
+//! Owns: which deletes count, and how many are too many.
+//! Invariant: at most `DEVICES_MAX` devices are remembered. For a new one, the device that deleted longest ago is
+//! forgotten; a held one only if all are held.
+
+use crate::apply::Decision;
+use crate::error::Result;
+use crate::id::EntryId;
+use crate::outcome::{Outcome, Refusal};
+use crate::tree::apply::draft::TreeDraft;
+use crate::tree::apply::trash::{deletable, into_trash};
+use crate::tree::command::{At, Brake};
+use crate::tree::{DeviceDeletes, query};
+
+const DEVICES_MAX: usize = 16;
+/// Deletes within this time are counted together.
+const WINDOW_MS: u64 = 60_000;
+
+pub(crate) fn delete(
+    tree: &mut TreeDraft<'_, '_>,
+    at: &At,
+    expected_rev: Option<u64>,
+    brake: Brake,
+) -> Decision<Outcome> {
+    let found = deletable(tree, at, expected_rev)?;
+    let mut deletes = standing(tree)?;
+    if deletes.held_ms.is_some() {
+        return Err(Refusal::DeviceHeld.into());
+    }
+    let time_ms = tree.time_ms();
+    if deletes.allowed_until_ms > time_ms {
+        return into_trash(tree, found);
+    }
+    deletes.count(query::entries_of(&found.record));
+    if deletes.is_too_much(brake) {
+        deletes.held_ms = Some(time_ms);
+        remember(tree, deletes)?;
+        return Ok(Outcome::DeviceHeld);
+    }
+    remember(tree, deletes)?;
+    into_trash(tree, found)
+}
+
+pub(crate) fn release(tree: &mut TreeDraft<'_, '_>, device: &str, allowed_until_ms: u64) -> Decision<Outcome> {
+    let mut brake = query::brake(tree.bucket.draft.view(), tree.space)?;
+    let known = brake.devices.iter_mut().find(|known| known.device == device).ok_or(Refusal::NoSuchDevice)?;
+    *known = DeviceDeletes { allowed_until_ms, ..beginning(tree, device)? };
+    tree.bucket.draft.put(tree.space.brake(), &brake);
+    Ok(Outcome::Done)
+}
+
+/// The deletes of the author's device in the current minute; none if a new minute begins.
+fn standing(tree: &TreeDraft<'_, '_>) -> Result<DeviceDeletes> {
+    let beginning = beginning(tree, &tree.author.device)?;
+    let known = query::brake(tree.bucket.draft.view(), tree.space)?.devices;
+    let known = known.into_iter().find(|known| known.device == tree.author.device);
+    Ok(match known {
+        Some(known) if known.held_ms.is_some() || tree.time_ms() < known.since_ms + WINDOW_MS => known,
+        Some(known) => DeviceDeletes { allowed_until_ms: known.allowed_until_ms, ..beginning },
+        None => beginning,
+    })
+}
+
+fn beginning(tree: &TreeDraft<'_, '_>, device: &str) -> Result<DeviceDeletes> {
+    let root = query::find(tree.bucket.draft.view(), tree.space, &At::Entry(EntryId::ROOT))?;
+    let totals = root.and_then(|root| root.record.folder().map(|folder| folder.totals)).unwrap_or_default();
+    Ok(DeviceDeletes {
+        device: device.to_owned(),
+        since_ms: tree.time_ms(),
+        since_seq: tree.record.seq,
+        deletes: 0,
+        entries: 0,
+        largest: 0,
+        of_entries: totals.files + totals.folders,
+        held_ms: None,
+        allowed_until_ms: 0,
+    })
+}
+
+fn remember(tree: &mut TreeDraft<'_, '_>, deletes: DeviceDeletes) -> Result<()> {
+    let mut brake = query::brake(tree.bucket.draft.view(), tree.space)?;
+    brake.devices.retain(|known| known.device != deletes.device);
+    if brake.devices.len() >= DEVICES_MAX {
+        let oldest = brake.devices.iter().position(|known| known.held_ms.is_none()).unwrap_or(0);
+        brake.devices.remove(oldest);
+    }
+    brake.devices.push(deletes);
+    tree.bucket.draft.put(tree.space.brake(), &brake);
+    Ok(())
+}
+
+impl DeviceDeletes {
+    fn count(&mut self, entries: u64) {
+        self.deletes += 1;
+        self.entries += entries;
+        self.largest = self.largest.max(entries);
+    }
+
+    /// The largest delete does not count: a person deleted one folder on purpose, and it is one item of the trash.
+    fn is_too_much(&self, brake: Brake) -> bool {
+        let counted = self.entries - self.largest;
+        counted > brake.entries && counted.saturating_mul(100) > self.of_entries.saturating_mul(brake.percent)
+    }
+}

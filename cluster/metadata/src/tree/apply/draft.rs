@@ -1,0 +1,252 @@
+//! Tree draft: the changes that one command makes to one tree.
+//! Owns: the rows of entries in their folders, the totals and `subtree_seq` of every ancestor, counters and quota at
+//! the end.
+//! Does not own: the feed's rows (`feed`), or what each change means (its own file).
+
+use crate::apply::{Decision, Draft};
+use crate::bucket::draft::BucketDraft;
+use crate::bucket::{OwnerRecord, Versioning};
+use crate::error::{Error, ErrorKind, Result};
+use crate::id::{BucketId, EntryId, OwnerKey};
+use crate::key::{BucketSpace, OwnerSpace, TreeSpace};
+use crate::outcome::{EntryChanged, Outcome, Refusal};
+use crate::tree::command::At;
+use crate::tree::query::{self, DEPTH_MAX};
+use crate::tree::{
+    Author, EntryKind, EntryName, EntryRecord, FolderRecord, MomentRecord, NameRecord, PlaceRecord, Totals, TreeRecord,
+};
+
+pub(crate) use crate::tree::query::{Found, Route, Spot};
+
+pub(crate) struct TreeDraft<'d, 'a> {
+    pub(crate) bucket: BucketDraft<'d, 'a>,
+    pub(crate) space: TreeSpace,
+    pub(crate) record: TreeRecord,
+    pub(crate) author: Author,
+    before: TreeRecord,
+}
+
+/// Creates the tree of a new bucket with an empty root. Repeating it changes nothing.
+pub(crate) fn found(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId) -> Decision<()> {
+    let space = TreeSpace(BucketSpace::new(owner, bucket));
+    if draft.exists(&space.tree())? {
+        return Ok(());
+    }
+    let record = TreeRecord {
+        created_ms: draft.time_ms,
+        last_entry: EntryId::ROOT.0,
+        seq: 0,
+        feed_floor: 0,
+        reserved_bytes: 0,
+        trash: Totals::default(),
+    };
+    let root = EntryRecord {
+        id: EntryId::ROOT,
+        created_ms: draft.time_ms,
+        changed_seq: 0,
+        kind: EntryKind::Folder(FolderRecord::default()),
+    };
+    let name = EntryName { name: String::new(), key: String::new() };
+    draft.put(space.tree(), &record);
+    let moment = MomentRecord { seq: record.seq, last_entry: record.last_entry };
+    draft.put(space.moment(draft.time_ms / MomentRecord::SPAN_MS), &moment);
+    draft.put(space.entry(EntryId::NONE, "", true), &root);
+    draft.put(space.place(EntryId::ROOT), &PlaceRecord::Live { parent: EntryId::NONE, name });
+    Ok(())
+}
+
+impl<'d, 'a> TreeDraft<'d, 'a> {
+    pub(crate) fn open(draft: &'d mut Draft<'a>, owner: OwnerKey, bucket: BucketId, author: &Author) -> Decision<Self> {
+        let bucket = BucketDraft::open(draft, owner, bucket)?;
+        if bucket.record.versioning != Versioning::Revisions {
+            return Err(Refusal::WrongBucketKind.into());
+        }
+        let (space, record) = (TreeSpace(bucket.space), bucket.tree()?);
+        Ok(Self { bucket, space, before: record.clone(), record, author: author.clone() })
+    }
+
+    /// Settles counters and quota. Reserved bytes count as used.
+    pub(crate) fn close(mut self, quota_bytes: Option<u64>) -> Decision<()> {
+        self.note_moment(&self.before.clone())?;
+        let Self { bucket, space, record, before, .. } = self;
+        if let Some(quota_bytes) = quota_bytes
+            && record.reserved_bytes > before.reserved_bytes
+        {
+            let owner: OwnerRecord = bucket.draft.get(&OwnerSpace(space.0.owner).owner())?.unwrap_or_default();
+            if owner.totals.bytes.saturating_add(record.reserved_bytes) > quota_bytes {
+                return Err(Refusal::QuotaExceeded.into());
+            }
+        }
+        bucket.draft.put(space.tree(), &record);
+        bucket.close(quota_bytes.map(|quota_bytes| quota_bytes.saturating_sub(record.reserved_bytes)))
+    }
+
+    pub(crate) fn time_ms(&self) -> u64 {
+        self.bucket.draft.time_ms
+    }
+
+    /// A live entry.
+    pub(crate) fn find(&self, at: &At) -> Decision<Found> {
+        Ok(query::find(self.bucket.draft.view(), self.space, at)?.ok_or(Refusal::NoSuchEntry)?)
+    }
+
+    /// The entry with this name in a folder.
+    pub(crate) fn child(&self, route: &Route, name: &EntryName) -> Result<Option<Found>> {
+        query::child(self.bucket.draft.view(), self.space, route, &name.key)
+    }
+
+    /// The folder at `path`. Missing folders are created.
+    pub(crate) fn ensure_folders(&mut self, path: &[EntryName]) -> Decision<Route> {
+        let mut route = Route::root();
+        for name in path {
+            let folder = match self.child(&route, name)? {
+                Some(found) if found.record.is_folder() => found,
+                Some(_) => return Err(Refusal::NotAFolder.into()),
+                None => self.add_folder(&route, name)?,
+            };
+            route = folder.into_route()?;
+        }
+        Ok(route)
+    }
+
+    pub(crate) fn add_folder(&mut self, route: &Route, name: &EntryName) -> Decision<Found> {
+        let record = EntryRecord {
+            id: self.next_entry(),
+            created_ms: self.time_ms(),
+            changed_seq: 0,
+            kind: EntryKind::Folder(FolderRecord::default()),
+        };
+        self.arrive(route, name, record)
+    }
+
+    pub(crate) fn next_entry(&mut self) -> EntryId {
+        self.record.last_entry += 1;
+        EntryId(self.record.last_entry)
+    }
+
+    /// Adds an entry to a folder in which its name is free, with a row in the feed.
+    pub(crate) fn arrive(&mut self, route: &Route, name: &EntryName, mut record: EntryRecord) -> Decision<Found> {
+        if route.depth() > DEPTH_MAX {
+            return Err(Refusal::PathTooDeep.into());
+        }
+        self.note_change(&mut record)?;
+        self.stand(route.folder(), name, &record);
+        self.touch(route, TotalsChange::coming(record.totals()))?;
+        Ok(Found { route: route.clone(), name: name.clone(), record })
+    }
+
+    /// Writes the three rows of an entry in a folder.
+    pub(crate) fn stand(&mut self, parent: EntryId, name: &EntryName, record: &EntryRecord) {
+        let is_folder = record.is_folder();
+        let draft = &mut *self.bucket.draft;
+        draft.put(self.space.entry(parent, &name.name, is_folder), record);
+        draft.put(self.space.name(parent, &name.key), &NameRecord { name: name.name.clone(), is_folder });
+        draft.put(self.space.place(record.id), &PlaceRecord::Live { parent, name: name.clone() });
+    }
+
+    /// Takes an entry out of its folder. The caller writes its new `place`.
+    pub(crate) fn leave(&mut self, found: &Found) -> Result<()> {
+        self.unseat(found.route.folder(), &found.name, found.record.is_folder());
+        self.touch(&found.route, TotalsChange::going(found.record.totals()))
+    }
+
+    pub(crate) fn unseat(&mut self, parent: EntryId, name: &EntryName, is_folder: bool) {
+        self.bucket.draft.delete(self.space.entry(parent, &name.name, is_folder));
+        self.bucket.draft.delete(self.space.name(parent, &name.key));
+    }
+
+    /// Updates an entry where it is, with a row in the feed.
+    pub(crate) fn update(&mut self, found: &mut Found, before: Totals) -> Result<()> {
+        self.note_change(&mut found.record)?;
+        self.put_in_place(found);
+        self.touch(&found.route, TotalsChange::between(before, found.record.totals()))
+    }
+
+    pub(crate) fn put_in_place(&mut self, found: &Found) {
+        let key = self.space.entry(found.route.folder(), &found.name.name, found.record.is_folder());
+        self.bucket.draft.put(key, &found.record);
+    }
+
+    /// Records the change in every folder from the root down to here.
+    pub(crate) fn touch(&mut self, route: &Route, change: TotalsChange) -> Result<()> {
+        route.spots().iter().try_for_each(|spot| self.touch_folder(spot, change))
+    }
+
+    pub(crate) fn touch_folder(&mut self, spot: &Spot, change: TotalsChange) -> Result<()> {
+        let key = self.space.entry(spot.parent, &spot.name, true);
+        let missing = || Error::new(ErrorKind::Corrupt, format!("folder {:?} has no record", spot.id));
+        let mut record: EntryRecord = self.bucket.draft.get(&key)?.ok_or_else(missing)?;
+        if let EntryKind::Folder(folder) = &mut record.kind {
+            folder.subtree_seq = folder.subtree_seq.max(self.record.seq);
+            if !change.is_nothing() {
+                folder.totals = change.added_to(folder.totals)?;
+            }
+        }
+        self.bucket.draft.put(key, &record);
+        Ok(())
+    }
+
+    pub(crate) fn change_trash(&mut self, change: TotalsChange) -> Result<()> {
+        self.record.trash = change.added_to(self.record.trash)?;
+        Ok(())
+    }
+}
+
+/// The answer to a change of an entry.
+pub(crate) fn changed(found: Found) -> Outcome {
+    Outcome::EntryChanged(EntryChanged { path: found.path(), entry: found.record, unchanged: false, trashed: None })
+}
+
+/// The answer if the entry was already as asked for.
+pub(crate) fn unchanged(found: Found) -> Outcome {
+    Outcome::EntryChanged(EntryChanged { path: found.path(), entry: found.record, unchanged: true, trashed: None })
+}
+
+// Totals: the difference that a change makes to the totals of a folder or of the trash.
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct TotalsChange {
+    before: Totals,
+    after: Totals,
+}
+
+impl TotalsChange {
+    pub(crate) fn coming(totals: Totals) -> Self {
+        Self { before: Totals::default(), after: totals }
+    }
+
+    pub(crate) fn going(totals: Totals) -> Self {
+        Self { before: totals, after: Totals::default() }
+    }
+
+    pub(crate) fn between(before: Totals, after: Totals) -> Self {
+        Self { before, after }
+    }
+
+    pub(crate) fn is_nothing(&self) -> bool {
+        self.before == self.after
+    }
+
+    pub(crate) fn added_to(&self, totals: Totals) -> Result<Totals> {
+        let (before, after) = (&self.before, &self.after);
+        Ok(Totals {
+            files: moved("files", totals.files, before.files, after.files)?,
+            folders: moved("folders", totals.folders, before.folders, after.folders)?,
+            bytes: moved("bytes", totals.bytes, before.bytes, after.bytes)?,
+            revisions: moved("revisions", totals.revisions, before.revisions, after.revisions)?,
+            revision_bytes: moved(
+                "revision bytes",
+                totals.revision_bytes,
+                before.revision_bytes,
+                after.revision_bytes,
+            )?,
+        })
+    }
+}
+
+fn moved(what: &str, count: u64, before: u64, after: u64) -> Result<u64> {
+    count
+        .checked_add(after)
+        .and_then(|count| count.checked_sub(before))
+        .ok_or_else(|| Error::new(ErrorKind::Corrupt, format!("total of {what}: {count} - {before} + {after}")))
+}

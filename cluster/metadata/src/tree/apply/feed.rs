@@ -1,0 +1,84 @@
+//! Feed: the rows that tell cursors what changed.
+//! Invariant: an entry has one row, for its own last change; a vacated place has one row, the newest.
+
+use crate::apply::Decision;
+use crate::error::Result;
+use crate::id::EntryId;
+use crate::outcome::Outcome;
+use crate::tree::apply::draft::{Found, TreeDraft};
+use crate::tree::{ChangeRecord, EntryKind, EntryRecord, FormerPlace, VacatedRecord, query};
+
+/// Limit of vacated places that one command forgets.
+const TRIMMED_MAX: u32 = 10_000;
+
+/// Forgets vacated places that were left before a time. The rows of entries stay: each entry has only one.
+pub(crate) fn trim(tree: &mut TreeDraft<'_, '_>, before_ms: u64, limit: u32) -> Decision<Outcome> {
+    let limit = limit.min(TRIMMED_MAX) as usize;
+    let oldest = query::vacated_places(tree.bucket.draft.view(), tree.space, limit)?;
+    let mut more = oldest.len() == limit;
+    for (parent, key, vacated) in oldest {
+        if vacated.time_ms >= before_ms {
+            more = false;
+            break;
+        }
+        tree.bucket.draft.delete(tree.space.vacated(parent, &key));
+        tree.bucket.draft.delete(tree.space.change(vacated.seq));
+        tree.record.feed_floor = vacated.seq;
+    }
+    tree.trim_moments(before_ms, limit)?;
+    Ok(Outcome::Purged { more })
+}
+
+impl TreeDraft<'_, '_> {
+    fn next_seq(&mut self) -> u64 {
+        self.record.seq += 1;
+        self.record.seq
+    }
+
+    /// Makes this change the entry's newest one.
+    pub(crate) fn note_change(&mut self, record: &mut EntryRecord) -> Result<()> {
+        self.forget_change(record)?;
+        record.changed_seq = self.next_seq();
+        if let EntryKind::Folder(folder) = &mut record.kind {
+            folder.subtree_seq = record.changed_seq;
+        }
+        self.bucket.draft.put(self.space.change(record.changed_seq), &ChangeRecord::Entry(record.id));
+        Ok(())
+    }
+
+    /// Deletes the entry's row. An entry that arrived with a folder has none; the row at its seq names another entry
+    /// and stays.
+    pub(crate) fn forget_change(&mut self, record: &EntryRecord) -> Result<()> {
+        let key = self.space.change(record.changed_seq);
+        if self.bucket.draft.get(&key)? == Some(ChangeRecord::Entry(record.id)) {
+            self.bucket.draft.delete(key);
+        }
+        Ok(())
+    }
+
+    /// Tells cursors that the entry has left its place.
+    pub(crate) fn vacate(&mut self, found: &Found) -> Result<u64> {
+        let (parent, folded) = (found.route.folder(), &found.name.key);
+        let place = self.space.vacated(parent, folded);
+        if let Some(before) = self.bucket.draft.get::<VacatedRecord>(&place)? {
+            self.bucket.draft.delete(self.space.change(before.seq));
+        }
+        let seq = self.next_seq();
+        let vacated = VacatedRecord {
+            seq,
+            time_ms: self.time_ms(),
+            entry: found.record.id,
+            name: found.name.name.clone(),
+            was_folder: found.record.is_folder(),
+        };
+        self.bucket.draft.put(place, &vacated);
+        self.note_stood(found.record.id, FormerPlace::Folder { parent, name: found.name.clone() }, seq)?;
+        self.bucket.draft.put(self.space.change(seq), &ChangeRecord::Vacated { parent, key: folded.clone() });
+        Ok(seq)
+    }
+
+    /// The last entry that left this place.
+    pub(crate) fn last_here(&self, parent: EntryId, folded: &str) -> Result<Option<VacatedRecord>> {
+        self.bucket.draft.get(&self.space.vacated(parent, folded))
+    }
+}

@@ -1,0 +1,258 @@
+//! Rewind: one step of bringing a folder back to an earlier state (docs/internals/file-tree.md).
+//! Owns: carrying out the verdict about each entry. Nothing is lost: removed entries go to the trash, replaced contents
+//! become revisions.
+//! Does not own: the verdict (`query::tree::past`), the loop over all steps (the caller).
+
+use crate::apply::Decision;
+use crate::error::Result;
+use crate::id::EntryId;
+use crate::outcome::{Outcome, Refusal, RewindCounts, Rewound};
+use crate::tree::apply::draft::{Found, Route, Spot, TotalsChange, TreeDraft};
+use crate::tree::apply::revision;
+use crate::tree::apply::trash::{free_name, into_trash, spell, whole};
+use crate::tree::command::{At, AutoRename, Rewind, RewindCursor, RewindStage};
+use crate::tree::query::{self, DEPTH_MAX, FolderPlace, Past, PastEntry, PastPlace, ROUTE_MAX, RewindAction};
+use crate::tree::{
+    EntryKind, EntryName, EntryRecord, FormerPlace, FormerPlaceRecord, MomentRecord, PlaceRecord, TreeRecord,
+};
+
+/// Limit of entries that one command looks at, whatever it asks for.
+const ENTRIES_MAX: u32 = 500;
+
+pub(crate) fn rewind(tree: &mut TreeDraft<'_, '_>, rewind: &Rewind) -> Decision<Outcome> {
+    let top = tree.find(&At::Entry(rewind.folder))?;
+    if !top.record.is_folder() {
+        return Err(Refusal::NotAFolder.into());
+    }
+    let since = query::since(tree.bucket.draft.view(), tree.space, &tree.record, rewind.to_ms)??;
+    let cursor = rewind.cursor.unwrap_or_else(|| RewindCursor::begin(RewindStage::Trash, tree.record.seq));
+    let limit = rewind.limit.clamp(1, ENTRIES_MAX) as usize;
+    let page = query::rewind_page(&past(tree, rewind), since, cursor, limit)?;
+    let mut counts = RewindCounts { lost: page.lost, ..RewindCounts::default() };
+    for entry in page.entries {
+        let Some(verdict) = past(tree, rewind).verdict(cursor.stage, entry)? else {
+            continue;
+        };
+        match verdict {
+            RewindAction::Restore { .. } | RewindAction::Move => put_back(tree, rewind, entry, &mut counts)?,
+            RewindAction::Remove { .. } => {
+                let found = tree.find(&At::Entry(entry))?;
+                into_trash(tree, found)?;
+                counts.add(verdict.counts());
+            }
+            RewindAction::Reset { rev } => {
+                // An entry that could not be restored cannot be changed either.
+                if query::find(tree.bucket.draft.view(), tree.space, &At::Entry(entry))?.is_some() {
+                    revision::restore(tree, entry, rev)?;
+                    counts.add(verdict.counts());
+                }
+            }
+            RewindAction::Lost => counts.add(verdict.counts()),
+        }
+    }
+    let next = page.next.or_else(|| cursor.of_next_stage(tree.record.seq));
+    Ok(Outcome::Rewound(Rewound { counts, next }))
+}
+
+fn past<'t>(tree: &'t TreeDraft<'_, '_>, rewind: &Rewind) -> Past<'t> {
+    Past { view: tree.bucket.draft.view(), space: tree.space, folder: rewind.folder, to_ms: rewind.to_ms }
+}
+
+/// Moves an entry back to where it was, after the folders above it, so that no folder can end up inside itself.
+fn put_back(tree: &mut TreeDraft<'_, '_>, rewind: &Rewind, entry: EntryId, counts: &mut RewindCounts) -> Decision<()> {
+    let Some(standing) = past(tree, rewind).standing(entry)? else {
+        return Ok(());
+    };
+    let (way, makes_room) = match past(tree, rewind).fate(entry, &standing)? {
+        PastPlace::Inside(way) => (way, true),
+        // An entry that has the name there is not part of this rewind, and keeps it.
+        PastPlace::Outside(seat) => (vec![(entry, seat)], false),
+        PastPlace::Away | PastPlace::Lost => return Ok(()),
+    };
+    for (entry, seat) in way.into_iter().rev() {
+        let Some(standing) = past(tree, rewind).standing(entry)? else {
+            return Ok(());
+        };
+        if !standing.is_at(&seat) && !seat_entry(tree, rewind, standing, &seat, makes_room, counts)? {
+            return Ok(());
+        }
+    }
+    Ok(())
+}
+
+/// Returns true if the entry is at that place afterwards.
+fn seat_entry(
+    tree: &mut TreeDraft<'_, '_>,
+    rewind: &Rewind,
+    standing: PastEntry,
+    seat: &FolderPlace,
+    makes_room: bool,
+    counts: &mut RewindCounts,
+) -> Decision<bool> {
+    let id = standing.record.id;
+    let route = query::route_of(tree.bucket.draft.view(), tree.space, seat.parent)?;
+    let Some(route) = route.filter(|route| route.depth() <= DEPTH_MAX && !route.contains(id)) else {
+        return Ok(false);
+    };
+    let mut name = seat.name.clone();
+    match tree.child(&route, &name)? {
+        Some(found) if found.record.id == id => {
+            spell(tree, found, &name)?;
+            counts.moved += 1;
+            return Ok(true);
+        }
+        Some(found) if makes_room => {
+            let has_room = make_room(tree, rewind, found, counts)?;
+            if !has_room {
+                return Ok(false);
+            }
+        }
+        Some(found) => match free_name(tree, &route, Some(&beside(&name, found.record.is_folder())))? {
+            Some(other) => name = other,
+            None => return Ok(false),
+        },
+        None => {}
+    }
+    let record = match query::find(tree.bucket.draft.view(), tree.space, &At::Entry(id))? {
+        Some(found) => {
+            tree.vacate(&found)?;
+            tree.leave(&found)?;
+            counts.moved += 1;
+            found.record
+        }
+        None => {
+            let entries = query::entries_of(&standing.record);
+            let Some(record) = take_out(tree, standing)? else {
+                return Ok(false);
+            };
+            counts.restored += entries;
+            record
+        }
+    };
+    tree.arrive(&route, &name, whole(record))?;
+    Ok(true)
+}
+
+/// Frees the name of an entry that came later. It is deleted if it is new and empty, otherwise renamed until its own
+/// turn comes, since its contents may be old.
+fn make_room(tree: &mut TreeDraft<'_, '_>, rewind: &Rewind, found: Found, counts: &mut RewindCounts) -> Decision<bool> {
+    let id = found.record.id;
+    let past = past(tree, rewind);
+    let is_away = match past.standing(id)? {
+        Some(standing) => matches!(past.fate(id, &standing)?, PastPlace::Away),
+        None => false,
+    };
+    let is_empty = found.record.folder().is_none_or(|folder| folder.totals.files + folder.totals.folders == 0);
+    if is_away && is_empty {
+        counts.removed += 1;
+        into_trash(tree, found)?;
+        return Ok(true);
+    }
+    let rename = beside(&found.name, found.record.is_folder());
+    let Some(name) = free_name(tree, &found.route, Some(&rename))? else {
+        return Ok(false);
+    };
+    let route: Route = found.route.clone();
+    tree.vacate(&found)?;
+    tree.leave(&found)?;
+    tree.arrive(&route, &name, whole(found.record))?;
+    Ok(true)
+}
+
+/// Takes an entry out of the trash, or out of a folder in the trash. `None` if that is being purged.
+fn take_out(tree: &mut TreeDraft<'_, '_>, standing: PastEntry) -> Result<Option<EntryRecord>> {
+    let (parent, name) = match standing.place {
+        PlaceRecord::Trashed { seq } => {
+            let item = tree.trash_item(seq)?.filter(|item| !item.purging);
+            return item.map(|item| tree.leave_trash(item)).transpose();
+        }
+        PlaceRecord::Live { parent, name } => (parent, name),
+    };
+    let (mut at, mut between) = (parent, Vec::new());
+    let item = loop {
+        match tree.bucket.draft.get(&tree.space.place(at))? {
+            Some(PlaceRecord::Live { parent, name }) if between.len() <= ROUTE_MAX => {
+                between.push(Spot { id: at, parent, name: name.name });
+                at = parent;
+            }
+            Some(PlaceRecord::Trashed { seq }) => break tree.trash_item(seq)?,
+            _ => return Ok(None),
+        }
+    };
+    let Some(mut item) = item.filter(|item| !item.purging) else {
+        return Ok(None);
+    };
+    let going = TotalsChange::going(standing.record.totals());
+    tree.unseat(parent, &name, standing.record.is_folder());
+    between.iter().try_for_each(|spot| tree.touch_folder(spot, going))?;
+    if let EntryKind::Folder(folder) = &mut item.entry.kind {
+        folder.totals = going.added_to(folder.totals)?;
+    }
+    tree.bucket.draft.put(tree.space.trash(item.seq), &item);
+    tree.count_files(standing.record.totals(), 1);
+    tree.change_trash(going)?;
+    tree.note_stood(standing.record.id, FormerPlace::Folder { parent, name }, tree.record.seq + 1)?;
+    Ok(Some(standing.record))
+}
+
+/// The pattern for a free name beside this one: `stem (1).ext`.
+fn beside(name: &EntryName, is_folder: bool) -> AutoRename {
+    let dots = |text: &str| text.rfind('.').filter(|at| *at > 0 && !is_folder);
+    let part = |name: &str, key: &str| EntryName { name: name.to_owned(), key: key.to_owned() };
+    let (stem, extension) = match (dots(&name.name), dots(&name.key)) {
+        (Some(of_name), Some(of_key)) => {
+            let (stem, extension) = name.name.split_at(of_name);
+            let (stem_key, extension_key) = name.key.split_at(of_key);
+            (part(stem, stem_key), part(extension, extension_key))
+        }
+        _ => (name.clone(), part("", "")),
+    };
+    AutoRename { stem, label: part("", ""), extension }
+}
+
+// Stood: what a rewind relies on: where entries were, and how far the tree was at which time.
+// Invariant: every change of an entry's place leaves a row; purging an entry deletes its rows.
+
+/// Former places that are remembered for one entry. Beyond this, the oldest is forgotten.
+const STOOD_MAX: usize = 64;
+
+impl TreeDraft<'_, '_> {
+    /// Records that the entry leaves this place with the change `seq`.
+    pub(crate) fn note_stood(&mut self, entry: EntryId, place: FormerPlace, seq: u64) -> Result<()> {
+        let known = query::stood(self.bucket.draft.view(), self.space, entry)?;
+        let too_many = (known.len() + 1).saturating_sub(STOOD_MAX);
+        for (seq, _) in known.iter().take(too_many) {
+            self.bucket.draft.delete(self.space.stood(entry, *seq));
+        }
+        let record = FormerPlaceRecord { until_ms: self.time_ms(), place };
+        self.bucket.draft.put(self.space.stood(entry, seq), &record);
+        Ok(())
+    }
+
+    pub(crate) fn forget_stood(&mut self, entry: EntryId) -> Result<()> {
+        for (seq, _) in query::stood(self.bucket.draft.view(), self.space, entry)? {
+            self.bucket.draft.delete(self.space.stood(entry, seq));
+        }
+        Ok(())
+    }
+
+    /// The first change in a span of time records how far the tree was before it.
+    pub(crate) fn note_moment(&mut self, before: &TreeRecord) -> Result<()> {
+        let key = self.space.moment(self.time_ms() / MomentRecord::SPAN_MS);
+        if self.record.seq != before.seq && !self.bucket.draft.exists(&key)? {
+            let moment = MomentRecord { seq: before.seq, last_entry: before.last_entry };
+            self.bucket.draft.put(key, &moment);
+        }
+        Ok(())
+    }
+
+    /// Deletes all moments before the time but the last, which says how far back a rewind can go.
+    pub(crate) fn trim_moments(&mut self, before_ms: u64, limit: usize) -> Result<()> {
+        let oldest = query::moments(self.bucket.draft.view(), self.space, 0, limit)?;
+        let old = oldest.iter().filter(|(span, _)| (span + 1) * MomentRecord::SPAN_MS <= before_ms).count();
+        for (span, _) in oldest.iter().take(old.saturating_sub(1)) {
+            self.bucket.draft.delete(self.space.moment(*span));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,176 @@
+//! Target: where new contents of a file go, and writing them there.
+//! Owns: the table of modes in docs/files/api.md. Equal contents are never a conflict.
+
+use crate::apply::Decision;
+use crate::error::Result;
+use crate::object::{self, Content};
+use crate::outcome::{Outcome, Refusal};
+use crate::tree::apply::draft::{Found, Route, TreeDraft, changed, unchanged};
+use crate::tree::apply::trash::{free_name, root_exists};
+use crate::tree::command::{AutoRename, NewFile, PutFile, WriteMode};
+use crate::tree::{EntryKind, EntryName, EntryRecord, FileRecord, PlaceRecord, RevisionReason, RevisionRecord};
+
+pub(crate) enum Target {
+    /// The file already has these contents.
+    Unchanged(Found),
+    Write(Place),
+}
+
+#[expect(clippy::large_enum_variant, reason = "it lives for one decision")]
+pub(crate) enum Place {
+    /// A new revision of this file.
+    Over(Found),
+    Free(Route, EntryName),
+}
+
+/// The properties of a write that decide its target.
+pub(crate) struct Wanted<'c> {
+    pub(crate) path: &'c [EntryName],
+    pub(crate) mode: &'c WriteMode,
+    pub(crate) rename: Option<&'c AutoRename>,
+    pub(crate) bytes: u64,
+    pub(crate) content_hash: Option<[u8; 32]>,
+}
+
+pub(crate) fn put_file(tree: &mut TreeDraft<'_, '_>, put: &PutFile) -> Decision<Outcome> {
+    let wanted = Wanted {
+        path: &put.path,
+        mode: &put.mode,
+        rename: put.rename.as_ref(),
+        bytes: put.content.bytes,
+        content_hash: put.file.content_hash,
+    };
+    let place = match find(tree, &wanted)? {
+        Target::Unchanged(found) => return Ok(unchanged(found)),
+        Target::Write(place) => place,
+    };
+    object::references::name_new(tree.bucket.draft, tree.space.0.owner, &put.content)?;
+    let revision = tree.revision(&put.file, put.content.content.clone(), put.content.bytes);
+    Ok(changed(tree.write_file(place, revision)?))
+}
+
+pub(crate) fn find(tree: &mut TreeDraft<'_, '_>, wanted: &Wanted<'_>) -> Decision<Target> {
+    let Some((name, parents)) = wanted.path.split_last() else {
+        return Err(root_exists());
+    };
+    let route = tree.ensure_folders(parents)?;
+    let Some(found) = tree.child(&route, name)? else {
+        match wanted.mode {
+            WriteMode::Add | WriteMode::Overwrite => {}
+            WriteMode::Update { .. } => return Err(Refusal::NoSuchEntry.into()),
+            WriteMode::Replace(condition) => object::apply::check_condition(condition, None)?,
+        }
+        return Ok(Target::Write(Place::Free(route, name.clone())));
+    };
+
+    let exists = Refusal::EntryExists { entry: found.record.id, is_folder: found.record.is_folder() };
+    let refusal = match (&found.record.kind, wanted.mode) {
+        (EntryKind::Folder(_), WriteMode::Replace(_)) => return Err(Refusal::NotAFile.into()),
+        (EntryKind::Folder(_), _) => exists,
+        (EntryKind::File(file), WriteMode::Replace(condition)) => {
+            object::apply::check_condition(condition, Some(&file.head.etag))?;
+            return Ok(Target::Write(Place::Over(found)));
+        }
+        (EntryKind::File(file), _) if holds(&file.head, wanted) => return Ok(Target::Unchanged(found)),
+        (EntryKind::File(_), WriteMode::Overwrite) => return Ok(Target::Write(Place::Over(found))),
+        (EntryKind::File(file), WriteMode::Update { rev }) if file.head.rev == *rev => {
+            return Ok(Target::Write(Place::Over(found)));
+        }
+        (EntryKind::File(file), WriteMode::Update { .. }) => Refusal::StaleRevision { head: file.head.rev },
+        (EntryKind::File(_), WriteMode::Add) => exists,
+    };
+    let name = free_name(tree, &route, wanted.rename)?.ok_or(refusal)?;
+    Ok(Target::Write(Place::Free(route, name)))
+}
+
+fn holds(head: &RevisionRecord, wanted: &Wanted<'_>) -> bool {
+    head.content_hash.is_some() && head.content_hash == wanted.content_hash && head.bytes == wanted.bytes
+}
+
+impl TreeDraft<'_, '_> {
+    /// A new revision. Its `rev` is set when it is written, to the seq of that change.
+    pub(crate) fn revision(&self, file: &NewFile, content: Content, bytes: u64) -> RevisionRecord {
+        RevisionRecord {
+            rev: 0,
+            bytes,
+            content,
+            etag: file.etag,
+            checksum: file.checksum.clone(),
+            content_hash: file.content_hash,
+            headers: file.headers.clone(),
+            tags: file.tags.clone(),
+            modified_ms: self.time_ms(),
+            client_modified_ms: file.client_modified_ms,
+            author: self.author.clone(),
+            reason: RevisionReason::Upload,
+            keep: false,
+            label: String::new(),
+        }
+    }
+
+    /// Writes contents that already have their reference.
+    pub(crate) fn write_file(&mut self, place: Place, revision: RevisionRecord) -> Decision<Found> {
+        self.bucket.change.versions += 1;
+        self.bucket.change.bytes += crate::bucket::draft::signed(revision.bytes);
+        match place {
+            Place::Over(found) => self.write_revision(found, revision),
+            Place::Free(route, name) => match self.take_up(&route, &name)? {
+                Some(trashed) => {
+                    let found = self.arrive(&route, &name, trashed)?;
+                    self.write_revision(found, revision)
+                }
+                None => self.new_file(&route, &name, revision),
+            },
+        }
+    }
+
+    pub(crate) fn new_file(
+        &mut self,
+        route: &Route,
+        name: &EntryName,
+        mut revision: RevisionRecord,
+    ) -> Decision<Found> {
+        revision.rev = self.record.seq + 1;
+        let record = EntryRecord {
+            id: self.next_entry(),
+            created_ms: self.time_ms(),
+            changed_seq: 0,
+            kind: EntryKind::File(FileRecord { head: revision, revisions: 0, revision_bytes: 0 }),
+        };
+        self.bucket.change.objects += 1;
+        self.arrive(route, name, record)
+    }
+
+    /// Makes the revision the head; the old head becomes an older revision.
+    pub(crate) fn write_revision(&mut self, mut found: Found, mut revision: RevisionRecord) -> Decision<Found> {
+        let before = found.record.totals();
+        let EntryKind::File(file) = &mut found.record.kind else {
+            return Err(Refusal::NotAFile.into());
+        };
+        revision.rev = self.record.seq + 1;
+        let old = std::mem::replace(&mut file.head, revision);
+        file.revisions += 1;
+        file.revision_bytes += old.bytes;
+        self.bucket.draft.put(self.space.revision(found.record.id, old.rev), &old);
+        self.update(&mut found, before)?;
+        Ok(found)
+    }
+
+    /// The file that was last deleted at this place, if it is still in the trash: it is restored with its history.
+    fn take_up(&mut self, route: &Route, name: &EntryName) -> Result<Option<EntryRecord>> {
+        let Some(last) = self.last_here(route.folder(), &name.key)? else {
+            return Ok(None);
+        };
+        let Some(PlaceRecord::Trashed { seq }) = self.bucket.draft.get(&self.space.place(last.entry))? else {
+            return Ok(None);
+        };
+        let Some(item) = self.trash_item(seq)? else {
+            return Ok(None);
+        };
+        let lay_here = item.parent == route.folder() && item.name.key == name.key;
+        if !lay_here || item.purging || item.entry.is_folder() {
+            return Ok(None);
+        }
+        self.leave_trash(item).map(Some)
+    }
+}

@@ -1,0 +1,213 @@
+//! Trash and restore: changes one entry, however much is below it.
+
+use crate::apply::Decision;
+use crate::bucket::draft::signed;
+use crate::error::Result;
+use crate::id::EntryId;
+use crate::outcome::{EntryChanged, Outcome, Refusal};
+use crate::tree::apply::draft::{Found, Route, TotalsChange, TreeDraft, changed, unchanged};
+use crate::tree::command::{At, AutoRename};
+use crate::tree::{EntryKind, EntryName, EntryRecord, FormerPlace, PlaceRecord, Totals, TrashRecord, TreePath, query};
+
+pub(crate) fn trash(tree: &mut TreeDraft<'_, '_>, at: &At, expected_rev: Option<u64>) -> Decision<Outcome> {
+    let found = deletable(tree, at, expected_rev)?;
+    into_trash(tree, found)
+}
+
+pub(crate) fn deletable(tree: &TreeDraft<'_, '_>, at: &At, expected_rev: Option<u64>) -> Decision<Found> {
+    let found = movable(tree, at)?;
+    if let Some(expected_rev) = expected_rev {
+        let head = match found.record.folder() {
+            Some(folder) => folder.subtree_seq,
+            None => found.record.file().ok_or(Refusal::NotAFile)?.head.rev,
+        };
+        if head != expected_rev {
+            return Err(Refusal::StaleRevision { head }.into());
+        }
+    }
+    Ok(found)
+}
+
+pub(crate) fn into_trash(tree: &mut TreeDraft<'_, '_>, found: Found) -> Decision<Outcome> {
+    let path = found.path();
+    let seq = tree.vacate(&found)?;
+    tree.leave(&found)?;
+    tree.forget_change(&found.record)?;
+    let item = TrashRecord {
+        seq,
+        trashed_ms: tree.time_ms(),
+        by: tree.author.clone(),
+        parent: found.route.folder(),
+        name: found.name,
+        path: path.clone(),
+        entry: found.record,
+        purging: false,
+    };
+    tree.bucket.draft.put(tree.space.place(item.entry.id), &PlaceRecord::Trashed { seq });
+    tree.bucket.draft.put(tree.space.trash(seq), &item);
+    tree.count_files(item.entry.totals(), -1);
+    tree.change_trash(TotalsChange::coming(item.entry.totals()))?;
+    Ok(Outcome::EntryChanged(EntryChanged { path, entry: item.entry, unchanged: false, trashed: Some(seq) }))
+}
+
+pub(crate) fn untrash(
+    tree: &mut TreeDraft<'_, '_>,
+    trashed: u64,
+    to: Option<&TreePath>,
+    rename: Option<&AutoRename>,
+) -> Decision<Outcome> {
+    let item = tree.trash_item(trashed)?.filter(|item| !item.purging).ok_or(Refusal::NoSuchTrashItem)?;
+    let (route, name) = match to {
+        Some(to) => free_place(tree, to, rename)?,
+        None => former_place(tree, &item, rename)?,
+    };
+    let record = tree.leave_trash(item)?;
+    Ok(changed(tree.arrive(&route, &name, whole(record))?))
+}
+
+fn former_place(
+    tree: &TreeDraft<'_, '_>,
+    item: &TrashRecord,
+    rename: Option<&AutoRename>,
+) -> Decision<(Route, EntryName)> {
+    let route = query::route_of(tree.bucket.draft.view(), tree.space, item.parent)?.ok_or(Refusal::ParentGone)?;
+    let Some(standing) = tree.child(&route, &item.name)? else {
+        return Ok((route, item.name.clone()));
+    };
+    let taken = Refusal::EntryExists { entry: standing.record.id, is_folder: standing.record.is_folder() };
+    let name = free_name(tree, &route, rename)?.ok_or(taken)?;
+    Ok((route, name))
+}
+
+impl TreeDraft<'_, '_> {
+    pub(crate) fn trash_item(&self, seq: u64) -> Result<Option<TrashRecord>> {
+        self.bucket.draft.get(&self.space.trash(seq))
+    }
+
+    /// Takes the item's entry out of the trash. The caller writes its new `place`.
+    pub(crate) fn leave_trash(&mut self, item: TrashRecord) -> Result<EntryRecord> {
+        self.bucket.draft.delete(self.space.trash(item.seq));
+        self.note_stood(item.entry.id, FormerPlace::Trash, self.record.seq + 1)?;
+        self.count_files(item.entry.totals(), 1);
+        self.change_trash(TotalsChange::going(item.entry.totals()))?;
+        Ok(item.entry)
+    }
+
+    /// Files in the trash do not count as objects of the bucket.
+    pub(crate) fn count_files(&mut self, totals: Totals, sign: i64) {
+        self.bucket.change.objects += sign * signed(totals.files);
+    }
+}
+
+// Move and rename: changes one entry, however much is below it.
+
+pub(crate) fn relocate(
+    tree: &mut TreeDraft<'_, '_>,
+    from: &At,
+    to: &[EntryName],
+    rename: Option<&AutoRename>,
+) -> Decision<Outcome> {
+    let from = movable(tree, from)?;
+    let Some((name, parents)) = to.split_last() else {
+        return Err(root_exists());
+    };
+    let route = tree.ensure_folders(parents)?;
+    if route.contains(from.record.id) {
+        return Err(Refusal::IntoItself.into());
+    }
+    let stays = route.folder() == from.route.folder() && name.key == from.name.key;
+    if stays {
+        return spell(tree, from, name);
+    }
+    let (route, name) = free_place(tree, to, rename)?;
+    tree.vacate(&from)?;
+    tree.leave(&from)?;
+    Ok(changed(tree.arrive(&route, &name, whole(from.record))?))
+}
+
+/// Changes only the spelling of a name, such as its case.
+pub(crate) fn spell(tree: &mut TreeDraft<'_, '_>, mut found: Found, name: &EntryName) -> Decision<Outcome> {
+    if found.name == *name {
+        return Ok(unchanged(found));
+    }
+    let former = FormerPlace::Folder { parent: found.route.folder(), name: found.name.clone() };
+    tree.note_stood(found.record.id, former, tree.record.seq + 1)?;
+    tree.unseat(found.route.folder(), &found.name, found.record.is_folder());
+    let totals = found.record.totals();
+    found.name = name.clone();
+    found.record = whole(found.record);
+    tree.stand(found.route.folder(), name, &found.record);
+    tree.update(&mut found, totals)?;
+    Ok(changed(found))
+}
+
+/// Any live entry but the root.
+pub(crate) fn movable(tree: &TreeDraft<'_, '_>, at: &At) -> Decision<Found> {
+    let found = tree.find(at)?;
+    if found.record.id == EntryId::ROOT {
+        return Err(Refusal::IntoItself.into());
+    }
+    Ok(found)
+}
+
+/// Marks the entry as one that brought along what is below it.
+pub(crate) fn whole(mut record: EntryRecord) -> EntryRecord {
+    if let EntryKind::Folder(folder) = &mut record.kind {
+        folder.arrived_whole = true;
+    }
+    record
+}
+
+// New folders, and free names for entries whose wanted name is taken.
+
+/// Names that are tried. Each costs one look-up.
+const RENAMES_MAX: u32 = 1_000;
+
+pub(crate) fn create_folder(
+    tree: &mut TreeDraft<'_, '_>,
+    path: &[EntryName],
+    rename: Option<&AutoRename>,
+) -> Decision<Outcome> {
+    let (route, name) = free_place(tree, path, rename)?;
+    Ok(changed(tree.add_folder(&route, &name)?))
+}
+
+/// A place for a new entry: `path`, or a free name beside it.
+pub(crate) fn free_place(
+    tree: &mut TreeDraft<'_, '_>,
+    path: &[EntryName],
+    rename: Option<&AutoRename>,
+) -> Decision<(Route, EntryName)> {
+    let Some((name, parents)) = path.split_last() else {
+        return Err(root_exists());
+    };
+    let route = tree.ensure_folders(parents)?;
+    let Some(standing) = tree.child(&route, name)? else {
+        return Ok((route, name.clone()));
+    };
+    let taken = Refusal::EntryExists { entry: standing.record.id, is_folder: standing.record.is_folder() };
+    let name = free_name(tree, &route, rename)?.ok_or(taken)?;
+    Ok((route, name))
+}
+
+/// The first free name. `None` if no other name is allowed, or all that were tried are taken.
+pub(crate) fn free_name(
+    tree: &TreeDraft<'_, '_>,
+    route: &Route,
+    rename: Option<&AutoRename>,
+) -> Result<Option<EntryName>> {
+    let Some(rename) = rename else {
+        return Ok(None);
+    };
+    for attempt in 1..=RENAMES_MAX {
+        let name = rename.name(attempt);
+        if tree.child(route, &name)?.is_none() {
+            return Ok(Some(name));
+        }
+    }
+    Ok(None)
+}
+
+pub(crate) fn root_exists() -> crate::apply::Stop {
+    Refusal::EntryExists { entry: crate::id::EntryId::ROOT, is_folder: true }.into()
+}

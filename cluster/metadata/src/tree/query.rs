@@ -1,0 +1,37 @@
+//! Queries of a tree: the place of an entry, the contents of a folder, changes, the trash.
+//! Owns: paths to entries and back, and the pages of folders, revisions, feed, trash, sessions, links and copies.
+
+pub mod as_bucket;
+mod changes;
+mod file_keys;
+mod find;
+pub(crate) mod list;
+mod past;
+mod rewind;
+pub mod shared_folder;
+mod walk;
+mod whereabouts;
+
+pub use crate::tree::twins::{
+    comparisons, region_drive, region_drives, region_mark, twin, twin_of, twins_beyond, unsettled, waiting_last,
+};
+pub use changes::{ChangesAfter, ChangesPage, TreeEvent, changes};
+pub use find::{DEPTH_MAX, Found, Route, Spot, find, find_below, route_of, tree, wherever};
+pub use list::{
+    FolderPage, all_revisions, brake, link, links, list_folder, member, members, revision, revisions, session,
+    session_parts, sessions, trash, trash_item,
+};
+pub use rewind::{Preview, earliest, preview};
+pub use shared_folder::SharedFolder;
+pub use walk::{OriginalsPage, copies, originals};
+pub use walk::{Walk, WalkPage, Walked, walk};
+pub use whereabouts::{LiveEntry, LiveItem, News, Whereabouts, news, occupant, whereabouts};
+
+pub use whereabouts::live;
+
+pub(crate) use crate::tree::twins::twins_of;
+pub use changes::vacated_places;
+pub(crate) use find::{ROUTE_MAX, child, path_to};
+pub(crate) use list::{named_children, session_part_keys};
+pub(crate) use past::{FolderPlace, Past, PastEntry, PastPlace, RewindAction, entries_of, stood};
+pub(crate) use rewind::{moments, rewind_page, since};

@@ -1,0 +1,197 @@
+//! Changes: the feed after a seq, with each row as an event for clients.
+//! Owns: the contents of a folder that arrived whole come right after it; entries that are in the trash by now are left
+//! out.
+
+use crate::error::{Error, ErrorKind, Result};
+use crate::id::EntryId;
+use crate::key::{TreeKey, TreeSpace};
+use crate::tree::command::At;
+use crate::tree::query::Route;
+use crate::tree::query::find::{ROUTE_MAX, find, route_of};
+use crate::tree::query::list::page;
+use crate::tree::query::past::stood;
+use crate::tree::query::walk::{Walk, walk};
+use crate::tree::{ChangeRecord, EntryRecord, FormerPlace, PlaceRecord, VacatedRecord};
+use crate::view::{MetadataView, record};
+
+/// Rows of the feed that one page reads, however few of them are about the folder that was asked for.
+pub(crate) const ROWS_MAX: usize = 10_000;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ChangesAfter {
+    pub seq: u64,
+    /// Set in the middle of a folder that the row of `seq` brought: a value of `WalkPage::next`.
+    pub within: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "almost every event is a change")]
+pub enum TreeEvent {
+    Changed {
+        path: String,
+        entry: EntryRecord,
+    },
+    /// Everything that was at `path` is gone from there.
+    Removed {
+        path: String,
+        entry: EntryId,
+        was_folder: bool,
+        time_ms: u64,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct ChangesPage {
+    pub events: Vec<TreeEvent>,
+    pub next: ChangesAfter,
+    pub has_more: bool,
+}
+
+/// Events below `folder` (only directly in it, unless `recursive`), oldest first. A page covers at least one row of the
+/// feed.
+pub fn changes(
+    view: &dyn MetadataView,
+    space: TreeSpace,
+    folder: EntryId,
+    recursive: bool,
+    after: &ChangesAfter,
+    limit: usize,
+) -> Result<ChangesPage> {
+    let asked = Asked { view, space, folder, recursive };
+    let first = if after.within.is_some() { after.seq } else { after.seq.saturating_add(1) };
+    let range = space.changes().starting_at(space.change(first));
+    let rows = page::<ChangeRecord>(view, &range, ROWS_MAX)?;
+    let is_cut = rows.len() == ROWS_MAX;
+    let mut page = ChangesPage { events: Vec::new(), next: after.clone(), has_more: is_cut };
+    for (key, row) in rows {
+        let TreeKey::Change { seq } = key else {
+            return Err(Error::new(ErrorKind::Corrupt, format!("unexpected key in the feed: {key:?}")));
+        };
+        if page.events.len() >= limit {
+            page.has_more = true;
+            break;
+        }
+        let within = page.next.within.take().filter(|_| page.next.seq == seq);
+        let (events, within) = match row {
+            ChangeRecord::Vacated { parent, key } => (asked.removed(parent, &key)?.into_iter().collect(), None),
+            ChangeRecord::Entry(entry) => asked.changed(entry, seq, within, limit - page.events.len())?,
+        };
+        page.events.extend(events);
+        page.next = ChangesAfter { seq, within };
+        if page.next.within.is_some() {
+            page.has_more = true;
+            break;
+        }
+    }
+    Ok(page)
+}
+
+struct Asked<'a> {
+    view: &'a dyn MetadataView,
+    space: TreeSpace,
+    folder: EntryId,
+    recursive: bool,
+}
+
+impl Asked<'_> {
+    fn is_about(&self, route: &Route) -> bool {
+        if self.recursive { route.contains(self.folder) } else { route.folder() == self.folder }
+    }
+
+    fn removed(&self, parent: EntryId, key: &str) -> Result<Option<TreeEvent>> {
+        let route = route_of(self.view, self.space, parent)?.filter(|route| self.is_about(route));
+        let Some(route) = route else { return Ok(None) };
+        let vacated: Option<VacatedRecord> = record(self.view, &self.space.vacated(parent, key))?;
+        let Some(VacatedRecord { seq, time_ms, entry, name, was_folder }) = vacated else { return Ok(None) };
+        let path = format!("{}/{name}", route.path());
+        Ok(self.held(parent, seq)?.then_some(TreeEvent::Removed { path, entry, was_folder, time_ms }))
+    }
+
+    /// Whether `parent` was in the requested folder at the change `seq`. An entry that left `parent` before `parent`
+    /// came here was never here, and those who may only see this folder must not learn its name.
+    fn held(&self, parent: EntryId, seq: u64) -> Result<bool> {
+        let mut at = parent;
+        for _ in 0..ROUTE_MAX {
+            if at == self.folder || self.folder == EntryId::ROOT {
+                return Ok(true);
+            }
+            let since = stood(self.view, self.space, at)?.into_iter().find(|(until, _)| *until > seq);
+            at = match since.map(|(_, stood)| stood.place) {
+                Some(FormerPlace::Folder { parent, .. }) => parent,
+                Some(FormerPlace::Trash) => return Ok(false),
+                None => match record(self.view, &self.space.place(at))? {
+                    Some(PlaceRecord::Live { parent, .. }) => parent,
+                    _ => return Ok(false),
+                },
+            };
+        }
+        Ok(false)
+    }
+
+    /// An entry and what arrived with it, from `within` on, and where to continue if that is more than `limit`.
+    fn changed(
+        &self,
+        entry: EntryId,
+        seq: u64,
+        within: Option<String>,
+        limit: usize,
+    ) -> Result<(Vec<TreeEvent>, Option<String>)> {
+        let found = find(self.view, self.space, &At::Entry(entry))?.filter(|found| self.is_about(&found.route));
+        let Some(found) = found else { return Ok((Vec::new(), None)) };
+        let path = found.path();
+        let brings_more = self.recursive && found.record.folder().is_some_and(|folder| folder.arrived_whole);
+        let mut events = Vec::new();
+        if within.is_none() {
+            events.push(TreeEvent::Changed { path: path.clone(), entry: found.record });
+        }
+        if !brings_more {
+            return Ok((events, None));
+        }
+        let below = Walk {
+            folder: entry,
+            prefix: String::new(),
+            recursive: true,
+            after: within,
+            unchanged_since: Some(seq),
+            // At least one, so that the page makes progress.
+            limit: limit.saturating_sub(events.len()).max(1),
+        };
+        let below = walk(self.view, self.space, &below)?;
+        events.extend(
+            below
+                .entries
+                .into_iter()
+                .map(|walked| TreeEvent::Changed { path: format!("{path}/{}", walked.path), entry: walked.record }),
+        );
+        Ok((events, below.next))
+    }
+}
+
+/// Vacated places whose row is still in the feed, oldest first.
+pub fn vacated_places(
+    view: &dyn MetadataView,
+    space: TreeSpace,
+    limit: usize,
+) -> Result<Vec<(EntryId, String, VacatedRecord)>> {
+    let mut places = Vec::new();
+    let mut range = space.changes();
+    while places.len() < limit {
+        let rows = page::<ChangeRecord>(view, &range, ROWS_MAX)?;
+        let Some((TreeKey::Change { seq }, _)) = rows.last() else {
+            break;
+        };
+        range = range.starting_at(space.change(seq + 1));
+        for (_, row) in rows {
+            let ChangeRecord::Vacated { parent, key } = row else {
+                continue;
+            };
+            if let Some(vacated) = record(view, &space.vacated(parent, &key))? {
+                places.push((parent, key, vacated));
+            }
+            if places.len() == limit {
+                break;
+            }
+        }
+    }
+    Ok(places)
+}

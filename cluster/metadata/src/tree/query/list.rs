@@ -1,0 +1,250 @@
+//! Lists: the contents of a folder, the revisions of a file, the trash, sessions, links. Each page is one scan.
+
+use std::ops::ControlFlow;
+
+use onggi_storage_engine::format::Record;
+
+use crate::error::{Error, ErrorKind, Result};
+use crate::id::{EntryId, LinkId, UploadId, UserId};
+use crate::key::{self, BucketKey, Key, TreeKey, TreeSpace};
+use crate::tree::{
+    BrakeRecord, EntryName, EntryRecord, LinkRecord, MemberRecord, PlaceRecord, RevisionRecord, SessionPartRecord,
+    SessionRecord, TrashRecord,
+};
+use crate::view::{KeyRange, MetadataView, record};
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct FolderPage {
+    /// By name, in the byte order of S3 keys.
+    pub entries: Vec<(String, EntryRecord)>,
+    /// Where to continue; `None`: this page is the last.
+    pub next: Option<String>,
+}
+
+/// `after` is a value of `FolderPage::next`.
+pub fn list_folder(
+    view: &dyn MetadataView,
+    space: TreeSpace,
+    folder: EntryId,
+    after: Option<&str>,
+    limit: usize,
+) -> Result<FolderPage> {
+    let mut range = space.entries_of(folder);
+    if let Some(after) = after {
+        range = range.starting_at([&space.entry(folder, after, false)[..], &[0]].concat());
+    }
+    let mut rows = page::<EntryRecord>(view, &range, limit.saturating_add(1))?;
+    let has_more = rows.len() > limit;
+    rows.truncate(limit);
+    let mut entries = Vec::with_capacity(rows.len());
+    let mut last = None;
+    for (key, record) in rows {
+        let name = standing_name(key)?;
+        last = Some(name.clone());
+        entries.push((name.trim_end_matches('/').to_owned(), record));
+    }
+    Ok(FolderPage { entries, next: last.filter(|_| has_more) })
+}
+
+/// The name in the key, with the slash of a folder.
+pub(crate) fn standing_name(key: TreeKey) -> Result<String> {
+    match key {
+        TreeKey::Entry { name, .. } => Ok(name),
+        other => Err(Error::new(ErrorKind::Corrupt, format!("unexpected key among entries: {other:?}"))),
+    }
+}
+
+/// The entries of a folder with their names, as given and folded.
+pub(crate) fn named_children(
+    view: &dyn MetadataView,
+    space: TreeSpace,
+    folder: EntryId,
+    limit: usize,
+) -> Result<Vec<(EntryName, EntryRecord)>> {
+    let rows = page::<EntryRecord>(view, &space.entries_of(folder), limit)?;
+    let mut children = Vec::with_capacity(rows.len());
+    for (_, entry) in rows {
+        match record(view, &space.place(entry.id))? {
+            Some(PlaceRecord::Live { name, .. }) => children.push((name, entry)),
+            _ => return Err(Error::new(ErrorKind::Corrupt, format!("entry {} has no place", entry.id.0))),
+        }
+    }
+    Ok(children)
+}
+
+/// All revisions but the head, newest first; only those before `before_rev` if it is given.
+pub fn revisions(
+    view: &dyn MetadataView,
+    space: TreeSpace,
+    entry: EntryId,
+    before_rev: Option<u64>,
+    limit: usize,
+) -> Result<Vec<RevisionRecord>> {
+    let mut range = space.revisions_of(entry);
+    if let Some(before_rev) = before_rev {
+        range = range.starting_at(space.revision(entry, before_rev.saturating_sub(1)));
+        if before_rev == 0 {
+            return Ok(Vec::new());
+        }
+    }
+    Ok(page(view, &range, limit)?.into_iter().map(|(_, revision)| revision).collect())
+}
+
+/// Revisions of all files except their heads, by file and then newest first, starting after `after`.
+pub fn all_revisions(
+    view: &dyn MetadataView,
+    space: TreeSpace,
+    after: Option<(EntryId, u64)>,
+    limit: usize,
+) -> Result<Vec<(EntryId, RevisionRecord)>> {
+    let mut range = space.revisions();
+    if let Some((entry, rev)) = after {
+        range = range.starting_at([&space.revision(entry, rev)[..], &[0]].concat());
+    }
+    let rows = page::<RevisionRecord>(view, &range, limit)?;
+    let of_file = |(key, revision)| match key {
+        TreeKey::Revision { entry, .. } => Ok((entry, revision)),
+        other => Err(Error::new(ErrorKind::Corrupt, format!("unexpected key among revisions: {other:?}"))),
+    };
+    rows.into_iter().map(of_file).collect()
+}
+
+/// The head of `entry`, or another revision.
+pub fn revision(
+    view: &dyn MetadataView,
+    space: TreeSpace,
+    entry: &EntryRecord,
+    rev: u64,
+) -> Result<Option<RevisionRecord>> {
+    match entry.file() {
+        Some(file) if file.head.rev == rev => Ok(Some(file.head.clone())),
+        Some(_) => record(view, &space.revision(entry.id, rev)),
+        None => Ok(None),
+    }
+}
+
+/// Items of the trash, newest first; only those deleted before `before_seq` if it is given.
+pub fn trash(
+    view: &dyn MetadataView,
+    space: TreeSpace,
+    before_seq: Option<u64>,
+    limit: usize,
+) -> Result<Vec<TrashRecord>> {
+    let mut range = space.trashed();
+    match before_seq {
+        Some(0) => return Ok(Vec::new()),
+        Some(before_seq) => range = range.starting_at(space.trash(before_seq - 1)),
+        None => {}
+    }
+    Ok(page(view, &range, limit)?.into_iter().map(|(_, item)| item).collect())
+}
+
+pub fn trash_item(view: &dyn MetadataView, space: TreeSpace, seq: u64) -> Result<Option<TrashRecord>> {
+    record(view, &space.trash(seq))
+}
+
+/// The recent deletes of each device.
+pub fn brake(view: &dyn MetadataView, space: TreeSpace) -> Result<BrakeRecord> {
+    Ok(record(view, &space.brake())?.unwrap_or_default())
+}
+
+pub fn session(view: &dyn MetadataView, space: TreeSpace, session: UploadId) -> Result<Option<SessionRecord>> {
+    record(view, &space.session(session))
+}
+
+/// Upload sessions, oldest first, starting after `after`.
+pub fn sessions(
+    view: &dyn MetadataView,
+    space: TreeSpace,
+    after: Option<UploadId>,
+    limit: usize,
+) -> Result<Vec<SessionRecord>> {
+    let mut range = space.sessions();
+    if let Some(after) = after {
+        range = range.starting_at([&space.session(after)[..], &[0]].concat());
+    }
+    Ok(page(view, &range, limit)?.into_iter().map(|(_, session)| session).collect())
+}
+
+/// The digests of the pieces of a concurrent session, by part number.
+pub fn session_parts(
+    view: &dyn MetadataView,
+    space: TreeSpace,
+    session: UploadId,
+) -> Result<Vec<(u16, SessionPartRecord)>> {
+    let rows = page::<SessionPartRecord>(view, &space.session_parts(session), usize::MAX)?;
+    let numbered = |(key, record)| match key {
+        TreeKey::SessionPart { part, .. } => Ok((part, record)),
+        other => Err(Error::new(ErrorKind::Corrupt, format!("unexpected key among parts of sessions: {other:?}"))),
+    };
+    rows.into_iter().map(numbered).collect()
+}
+
+pub(crate) fn session_part_keys(view: &dyn MetadataView, space: TreeSpace, session: UploadId) -> Result<Vec<Vec<u8>>> {
+    let mut keys = Vec::new();
+    view.scan(space.session_parts(session).bounds(), &mut |key, _| {
+        keys.push(key.to_vec());
+        ControlFlow::Continue(())
+    })?;
+    Ok(keys)
+}
+
+pub fn link(view: &dyn MetadataView, space: TreeSpace, link: LinkId) -> Result<Option<LinkRecord>> {
+    record(view, &space.link(link))
+}
+
+/// Share links in the order of their ids, starting after `after`.
+pub fn links(
+    view: &dyn MetadataView,
+    space: TreeSpace,
+    after: Option<LinkId>,
+    limit: usize,
+) -> Result<Vec<LinkRecord>> {
+    let mut range = space.links();
+    if let Some(after) = after {
+        range = range.starting_at([&space.link(after)[..], &[0]].concat());
+    }
+    Ok(page(view, &range, limit)?.into_iter().map(|(_, link)| link).collect())
+}
+
+/// The membership of a user in a folder of this tree.
+pub fn member(
+    view: &dyn MetadataView,
+    space: TreeSpace,
+    folder: EntryId,
+    user: UserId,
+) -> Result<Option<MemberRecord>> {
+    record(view, &space.member(folder, user))
+}
+
+/// The members of a folder, in the order of their numbers.
+pub fn members(view: &dyn MetadataView, space: TreeSpace, folder: EntryId) -> Result<Vec<(UserId, MemberRecord)>> {
+    let rows = page::<MemberRecord>(view, &space.members_of(folder), usize::MAX)?;
+    let of_user = |(key, member)| match key {
+        TreeKey::Member { user, .. } => Ok((user, member)),
+        other => Err(Error::new(ErrorKind::Corrupt, format!("unexpected key among members: {other:?}"))),
+    };
+    rows.into_iter().map(of_user).collect()
+}
+
+// Page: the first records of a range of a table.
+
+/// The first `limit` records of `range`, with their keys.
+pub(crate) fn page<R: Record>(view: &dyn MetadataView, range: &KeyRange, limit: usize) -> Result<Vec<(TreeKey, R)>> {
+    let mut rows: Vec<(Vec<u8>, onggi_storage_engine::error::Result<R>)> = Vec::new();
+    if limit == 0 {
+        return Ok(Vec::new());
+    }
+    view.scan(range.bounds(), &mut |key, value| {
+        rows.push((key.to_vec(), R::from_bytes(value)));
+        if rows.len() == limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })?;
+    rows.into_iter().map(|(key, record)| Ok((tree_key(&key)?, record?))).collect()
+}
+
+pub(crate) fn tree_key(key: &[u8]) -> Result<TreeKey> {
+    match key::parse(key)? {
+        Key::Bucket(_, BucketKey::Tree(key)) => Ok(key),
+        other => Err(key::out_of_place(&other)),
+    }
+}

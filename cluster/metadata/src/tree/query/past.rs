@@ -1,0 +1,263 @@
+//! Past: where the entries of a folder were at a time, and what restores that state (docs/internals/file-tree.md).
+//! Owns: the verdict about one entry, for a rewind (`apply`) as for its preview.
+//! Invariant: the verdict depends on the records alone, and an entry that is as it was has none: repeating a finished
+//! rewind does nothing.
+
+use crate::error::{Error, ErrorKind, Result};
+use crate::id::EntryId;
+use crate::key::{TreeKey, TreeSpace};
+use crate::outcome::RewindCounts;
+use crate::tree::command::RewindStage;
+use crate::tree::query::find::{ROUTE_MAX, route_of, wherever};
+use crate::tree::query::list::{page, revisions, trash_item};
+use crate::tree::{EntryName, EntryRecord, FileRecord, FormerPlace, FormerPlaceRecord, PlaceRecord, RevisionRecord};
+use crate::view::MetadataView;
+
+/// Revisions of a file that are read at once.
+const REVISIONS: usize = 64;
+
+/// A folder at an earlier time.
+#[derive(Clone, Copy)]
+pub(crate) struct Past<'v> {
+    pub(crate) view: &'v dyn MetadataView,
+    pub(crate) space: TreeSpace,
+    pub(crate) folder: EntryId,
+    pub(crate) to_ms: u64,
+}
+
+/// An entry and its current place.
+pub(crate) struct PastEntry {
+    pub(crate) record: EntryRecord,
+    pub(crate) place: PlaceRecord,
+}
+
+/// A place in a folder.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct FolderPlace {
+    pub(crate) parent: EntryId,
+    pub(crate) name: EntryName,
+}
+
+pub(crate) enum PastPlace {
+    /// It was in the folder: the entry and the folders above it up to that one, from the bottom up, with their places.
+    Inside(Vec<(EntryId, FolderPlace)>),
+    Outside(FolderPlace),
+    /// It did not exist yet, or was in the trash.
+    Away,
+    /// A folder that it was in is gone for good.
+    Lost,
+}
+
+enum Then {
+    Absent,
+    Trash,
+    At(FolderPlace),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RewindAction {
+    /// Restore it from the trash, with this many entries.
+    Restore {
+        entries: u64,
+    },
+    Move,
+    /// Move it to the trash, with this many entries.
+    Remove {
+        entries: u64,
+    },
+    /// The file had the contents of this revision.
+    Reset {
+        rev: u64,
+    },
+    /// The earlier state cannot be restored.
+    Lost,
+}
+
+impl RewindAction {
+    pub(crate) fn counts(self) -> RewindCounts {
+        let none = RewindCounts::default();
+        match self {
+            Self::Restore { entries } => RewindCounts { restored: entries, ..none },
+            Self::Move => RewindCounts { moved: 1, ..none },
+            Self::Remove { entries } => RewindCounts { removed: entries, ..none },
+            Self::Reset { .. } => RewindCounts { reset: 1, ..none },
+            Self::Lost => RewindCounts { lost: 1, ..none },
+        }
+    }
+}
+
+impl Past<'_> {
+    /// Returns the work of a stage on an entry, if there is any.
+    pub(crate) fn verdict(&self, stage: RewindStage, entry: EntryId) -> Result<Option<RewindAction>> {
+        if entry == self.folder || entry == EntryId::ROOT {
+            return Ok(None);
+        }
+        let Some(standing) = self.standing(entry)? else {
+            return Ok(None);
+        };
+        let entries = entries_of(&standing.record);
+        Ok(match (stage, self.fate(entry, &standing)?) {
+            (RewindStage::Trash, PastPlace::Inside(_)) => Some(self.restore(&standing)?),
+            (RewindStage::Trash, PastPlace::Lost) if self.folder == EntryId::ROOT => Some(RewindAction::Lost),
+            (RewindStage::Places, PastPlace::Inside(way))
+                if !way.first().is_some_and(|(_, seat)| standing.is_at(seat)) =>
+            {
+                Some(if self.is_live(&standing)? { RewindAction::Move } else { RewindAction::Restore { entries } })
+            }
+            (RewindStage::Places, PastPlace::Outside(_)) if self.is_below(&standing)? => Some(RewindAction::Move),
+            (RewindStage::Places, PastPlace::Lost) if self.is_below(&standing)? => Some(RewindAction::Lost),
+            (RewindStage::Arrivals, PastPlace::Away) if self.is_below(&standing)? => {
+                (!self.goes_with_its_folder(&standing)?).then_some(RewindAction::Remove { entries })
+            }
+            (RewindStage::Contents, PastPlace::Inside(_)) => self.contents(&standing.record)?,
+            _ => None,
+        })
+    }
+
+    /// The number of entries that leave a folder, which is itself to be removed, when this one moves back.
+    pub(crate) fn leaving(&self, entry: EntryId) -> Result<u64> {
+        match self.standing(entry)? {
+            Some(standing) if self.is_below(&standing)? && self.goes_with_its_folder(&standing)? => {
+                Ok(entries_of(&standing.record))
+            }
+            _ => Ok(0),
+        }
+    }
+
+    pub(crate) fn standing(&self, entry: EntryId) -> Result<Option<PastEntry>> {
+        Ok(wherever(self.view, self.space, entry)?.map(|(record, place)| PastEntry { record, place }))
+    }
+
+    pub(crate) fn fate(&self, entry: EntryId, standing: &PastEntry) -> Result<PastPlace> {
+        let Then::At(seat) = self.then(standing)? else {
+            return Ok(PastPlace::Away);
+        };
+        let mut way = vec![(entry, seat.clone())];
+        let mut at = seat.parent;
+        while at != self.folder {
+            if at == EntryId::ROOT {
+                return Ok(PastPlace::Outside(seat));
+            }
+            let Some(above) = self.standing(at)?.filter(|_| way.len() <= ROUTE_MAX) else {
+                return Ok(PastPlace::Lost);
+            };
+            match self.then(&above)? {
+                Then::At(above) => {
+                    let entry = std::mem::replace(&mut at, above.parent);
+                    way.push((entry, above));
+                }
+                Then::Trash => return Ok(PastPlace::Away),
+                Then::Absent => return Ok(PastPlace::Lost),
+            }
+        }
+        Ok(PastPlace::Inside(way))
+    }
+
+    /// Where the entry was, whatever became of the folder that it was in.
+    fn then(&self, standing: &PastEntry) -> Result<Then> {
+        if standing.record.created_ms > self.to_ms {
+            return Ok(Then::Absent);
+        }
+        let known = stood(self.view, self.space, standing.record.id)?;
+        let since = known.into_iter().map(|(_, stood)| stood).find(|stood| stood.until_ms > self.to_ms);
+        Ok(match since.map(|stood| stood.place) {
+            Some(FormerPlace::Folder { parent, name }) => Then::At(FolderPlace { parent, name }),
+            Some(FormerPlace::Trash) => Then::Trash,
+            None => match &standing.place {
+                PlaceRecord::Live { parent, name } => Then::At(FolderPlace { parent: *parent, name: name.clone() }),
+                PlaceRecord::Trashed { .. } => Then::Trash,
+            },
+        })
+    }
+
+    fn restore(&self, standing: &PastEntry) -> Result<RewindAction> {
+        if let PlaceRecord::Trashed { seq } = standing.place
+            && trash_item(self.view, self.space, seq)?.is_some_and(|item| item.purging)
+        {
+            return Ok(RewindAction::Lost);
+        }
+        Ok(RewindAction::Restore { entries: entries_of(&standing.record) })
+    }
+
+    fn contents(&self, record: &EntryRecord) -> Result<Option<RewindAction>> {
+        let Some(file) = record.file().filter(|file| file.head.modified_ms > self.to_ms) else {
+            return Ok(None);
+        };
+        let Some(then) = self.revision_then(record.id)? else {
+            return Ok(Some(RewindAction::Lost));
+        };
+        Ok((!holds(file, &then)).then_some(RewindAction::Reset { rev: then.rev }))
+    }
+
+    /// The newest of the remaining revisions from before the time.
+    fn revision_then(&self, entry: EntryId) -> Result<Option<RevisionRecord>> {
+        let mut before_rev = None;
+        loop {
+            let page = revisions(self.view, self.space, entry, before_rev, REVISIONS)?;
+            before_rev = page.last().map(|last| last.rev);
+            let then = page.into_iter().find(|revision| revision.modified_ms <= self.to_ms);
+            if then.is_some() || before_rev.is_none() {
+                return Ok(then);
+            }
+        }
+    }
+
+    fn is_live(&self, standing: &PastEntry) -> Result<bool> {
+        match standing.place {
+            PlaceRecord::Live { parent, .. } => Ok(route_of(self.view, self.space, parent)?.is_some()),
+            PlaceRecord::Trashed { .. } => Ok(false),
+        }
+    }
+
+    /// Whether the entry is live and below the folder.
+    fn is_below(&self, standing: &PastEntry) -> Result<bool> {
+        match standing.place {
+            PlaceRecord::Live { parent, .. } => {
+                let route = route_of(self.view, self.space, parent)?;
+                Ok(route.is_some_and(|route| route.contains(self.folder)))
+            }
+            PlaceRecord::Trashed { .. } => Ok(false),
+        }
+    }
+
+    /// Whether the folder that contains the entry is itself to be removed.
+    fn goes_with_its_folder(&self, standing: &PastEntry) -> Result<bool> {
+        match standing.place {
+            PlaceRecord::Live { parent, .. } if parent != self.folder => match self.standing(parent)? {
+                Some(above) => Ok(matches!(self.fate(parent, &above)?, PastPlace::Away)),
+                None => Ok(false),
+            },
+            _ => Ok(false),
+        }
+    }
+}
+
+impl PastEntry {
+    pub(crate) fn is_at(&self, seat: &FolderPlace) -> bool {
+        matches!(&self.place, PlaceRecord::Live { parent, name } if *parent == seat.parent && *name == seat.name)
+    }
+}
+
+pub(crate) fn entries_of(record: &EntryRecord) -> u64 {
+    let totals = record.totals();
+    totals.files + totals.folders
+}
+
+fn holds(file: &FileRecord, then: &RevisionRecord) -> bool {
+    let is_same = file.head.content_hash.is_some() && file.head.content_hash == then.content_hash;
+    file.head.content == then.content || (is_same && file.head.bytes == then.bytes)
+}
+
+/// Former places of an entry, oldest first, each with the seq of the change that ended it.
+pub(crate) fn stood(
+    view: &dyn MetadataView,
+    space: TreeSpace,
+    entry: EntryId,
+) -> Result<Vec<(u64, FormerPlaceRecord)>> {
+    let rows = page::<FormerPlaceRecord>(view, &space.stood_of(entry), usize::MAX)?;
+    let numbered = |(key, record)| match key {
+        TreeKey::Stood { seq, .. } => Ok((seq, record)),
+        other => Err(Error::new(ErrorKind::Corrupt, format!("unexpected key among former places: {other:?}"))),
+    };
+    rows.into_iter().map(numbered).collect()
+}

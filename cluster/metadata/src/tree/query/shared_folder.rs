@@ -1,0 +1,114 @@
+//! Shared folder: a folder as one of its members sees it, as the root of all paths (docs/internals/file-tree.md).
+//! Owns: the contents of the folder, in one state of the tree. Does not own: what a role may change (`apply`).
+
+use std::ops::ControlFlow;
+
+use onggi_storage_engine::format::Record;
+
+use crate::error::Result;
+use crate::id::{EntryId, OwnerKey, UserId};
+use crate::key::{self, Key, OwnerSpace, OwnerTableKey, TreeSpace};
+use crate::tree::command::At;
+use crate::tree::query::find::{Found, find, path_to, route_of};
+use crate::tree::query::list::member;
+use crate::tree::{EntryName, MemberRecord, MemberRole, SharedRecord, TrashRecord, TreePath};
+use crate::view::{KeyRange, MetadataView};
+
+#[derive(Clone, Debug)]
+pub struct SharedFolder {
+    space: TreeSpace,
+    folder: EntryId,
+    member: MemberRecord,
+    /// The names from the root to the folder.
+    above: TreePath,
+    /// The same path as text, with a slash before each name.
+    path: String,
+}
+
+impl SharedFolder {
+    /// `None`: the user is not a member, or the folder is in the trash.
+    pub fn open(view: &dyn MetadataView, space: TreeSpace, folder: EntryId, user: UserId) -> Result<Option<Self>> {
+        let Some(member) = member(view, space, folder, user)? else { return Ok(None) };
+        let Some(above) = path_to(view, space, folder)? else { return Ok(None) };
+        let path = above.iter().flat_map(|name| ["/", &name.name]).collect();
+        Ok(Some(Self { space, folder, member, above, path }))
+    }
+
+    /// An editor may also see the history.
+    pub fn is_editor(&self) -> bool {
+        self.member.role == MemberRole::Editor
+    }
+
+    pub fn member(&self) -> MemberRecord {
+        self.member
+    }
+
+    /// The name that its owner gave it; empty for the root.
+    pub fn name(&self) -> &str {
+        self.above.last().map_or("", |name| &name.name)
+    }
+
+    /// The same path, from the root of the tree.
+    pub fn rooted(&self, path: &[EntryName]) -> TreePath {
+        [&self.above[..], path].concat()
+    }
+
+    pub fn is(&self, found: &Found) -> bool {
+        found.record.id == self.folder
+    }
+
+    /// Finds the folder itself, or an entry in it.
+    pub fn find(&self, view: &dyn MetadataView, at: &At) -> Result<Option<Found>> {
+        let found = match at {
+            At::Path(path) => find(view, self.space, &At::Path(self.rooted(path)))?,
+            At::Entry(_) => find(view, self.space, at)?,
+        };
+        Ok(found.filter(|found| self.is(found) || found.route.contains(self.folder)))
+    }
+
+    /// Whether the item was deleted from the folder, or from one below it.
+    pub fn holds_trashed(&self, view: &dyn MetadataView, item: &TrashRecord) -> Result<bool> {
+        Ok(route_of(view, self.space, item.parent)?.is_some_and(|route| route.contains(self.folder)))
+    }
+
+    /// Turns a path from the root into one for members, which does not tell where the folder is.
+    pub fn shown(&self, path: &str) -> String {
+        match path.strip_prefix(&self.path) {
+            Some("") => "/".to_owned(),
+            Some(below) if below.starts_with('/') => below.to_owned(),
+            // The path is from before the folder was moved.
+            _ => format!("/{}", path.rsplit('/').next().unwrap_or_default()),
+        }
+    }
+}
+
+// Folders of others that a user may have access to.
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Shared {
+    pub by: UserId,
+    pub folder: EntryId,
+    pub noted_ms: u64,
+}
+
+/// All folders that were noted for the owner of these records.
+pub fn shared(view: &dyn MetadataView, owner: OwnerKey) -> Result<Vec<Shared>> {
+    noted(view, &OwnerSpace(owner).all_shared())
+}
+
+pub(crate) fn shared_by(view: &dyn MetadataView, owner: OwnerKey, by: UserId) -> Result<Vec<Shared>> {
+    noted(view, &OwnerSpace(owner).shared_by(by))
+}
+
+fn noted(view: &dyn MetadataView, range: &KeyRange) -> Result<Vec<Shared>> {
+    let mut rows = Vec::new();
+    view.scan(range.bounds(), &mut |key, value| {
+        rows.push((key.to_vec(), SharedRecord::from_bytes(value)));
+        ControlFlow::Continue(())
+    })?;
+    let row = |(key, record): (Vec<u8>, onggi_storage_engine::error::Result<SharedRecord>)| match key::parse(&key)? {
+        Key::Owner(_, OwnerTableKey::Shared { by, folder }) => Ok(Shared { by, folder, noted_ms: record?.noted_ms }),
+        other => Err(key::out_of_place(&other)),
+    };
+    rows.into_iter().map(row).collect()
+}

@@ -1,0 +1,337 @@
+//! Members of shared folders: to them the folder is a drive of its own, and they can reach nothing outside.
+
+use crate::tree::MemberRole;
+use crate::tree::command::{Brake, LinkUpdate, Rewind};
+use crate::tree::query::{self, ChangesAfter, SharedFolder, TreeEvent};
+use crate::tree::tree_test::*;
+
+const MEMBER: UserId = UserId(7);
+const NO_BRAKE: Brake = Brake { entries: u64::MAX, percent: 100 };
+
+impl Bed {
+    fn let_in(&mut self, folder: EntryId, role: MemberRole) {
+        assert_eq!(self.change(TreeChange::SetMember { folder, user: MEMBER, role }), Outcome::Done);
+    }
+
+    /// Makes a change as a member of `folder`, or as the owner.
+    fn change_by(&mut self, folder: Option<EntryId>, change: TreeChange) -> Outcome {
+        let Some(folder) = folder else { return self.change(change) };
+        let author = Author { user: MEMBER, device: "test".to_owned() };
+        self.group.commit(OwnerChange::TreeShared { folder, bucket: TREE, author, quota_bytes: None, change })
+    }
+
+    fn put_by(&mut self, folder: Option<EntryId>, at: &str, mode: WriteMode, rename: bool, letter: u8) -> Outcome {
+        let content = self.content(u64::from(letter) * 40);
+        let rename = rename.then(|| other_name(at));
+        let put = PutFile { path: path(at), mode, rename, content: content.clone(), file: file(letter) };
+        let outcome = self.change_by(folder, TreeChange::PutFile(put));
+        if matches!(&outcome, Outcome::EntryChanged(changed) if !changed.unchanged) {
+            self.stored(&content);
+        }
+        outcome
+    }
+
+    /// The entries in `in/`, by their path from there, and all others.
+    fn parts(&self) -> [BTreeMap<String, Option<u8>>; 2] {
+        let (inside, outside): (Vec<_>, Vec<_>) =
+            self.live().into_iter().partition(|(path, _)| path.starts_with("in/"));
+        let below = |(path, letter): (String, _)| (path["in/".len()..].to_owned(), letter);
+        [inside.into_iter().map(below).collect(), outside.into_iter().collect()]
+    }
+}
+
+#[derive(Clone, Debug)]
+enum Attempt {
+    Put { at: usize, overwrite: bool, rename: bool, letter: u8 },
+    CreateFolder { at: usize, rename: bool },
+    Move { from: usize, to: usize, rename: bool, by_id: bool },
+    Copy { from: usize, to: usize, rename: bool, by_id: bool },
+    Delete { at: usize, by_id: bool },
+    Undelete { pick: usize },
+    Restore { at: usize },
+}
+
+/// The first path is the folder itself.
+const BELOW: [&str; 8] = ["", "a", "B", "b", "c.txt", "a/b", "a/c.txt", "b/a/c.txt"];
+
+fn attempts() -> impl Strategy<Value = Attempt> {
+    let at = || 0..BELOW.len();
+    let any = any::<bool>;
+    prop_oneof![
+        4 => (at(), any(), any(), 0..5u8)
+            .prop_map(|(at, overwrite, rename, letter)| Attempt::Put { at, overwrite, rename, letter }),
+        2 => (at(), any()).prop_map(|(at, rename)| Attempt::CreateFolder { at, rename }),
+        4 => (at(), at(), any(), any()).prop_map(|(from, to, rename, by_id)| Attempt::Move { from, to, rename, by_id }),
+        2 => (at(), at(), any(), any()).prop_map(|(from, to, rename, by_id)| Attempt::Copy { from, to, rename, by_id }),
+        3 => (at(), any()).prop_map(|(at, by_id)| Attempt::Delete { at, by_id }),
+        2 => (0..4usize).prop_map(|pick| Attempt::Undelete { pick }),
+        1 => at().prop_map(|at| Attempt::Restore { at }),
+    ]
+}
+
+/// A drive that its owner changes, or a folder of another drive that a member changes.
+struct Side {
+    bed: Bed,
+    folder: Option<EntryId>,
+    trashed: Vec<u64>,
+}
+
+impl Side {
+    fn at(&self, below: usize, by_id: bool) -> At {
+        let prefix = if self.folder.is_some() { "in/" } else { "" };
+        match by_id {
+            true => At::Entry(self.bed.entry(&format!("{prefix}{}", BELOW[below]))),
+            false => At::Path(path(BELOW[below])),
+        }
+    }
+
+    /// The path in the answer; `None` if the change was refused.
+    fn attempt(&mut self, attempt: &Attempt) -> Option<String> {
+        let other = |rename: bool, to: usize| rename.then(|| other_name(BELOW[to]));
+        let change = match *attempt {
+            Attempt::Put { at, overwrite, rename, letter } => {
+                let mode = if overwrite { WriteMode::Overwrite } else { WriteMode::Add };
+                return told(&self.bed.put_by(self.folder, BELOW[at], mode, rename, letter));
+            }
+            Attempt::CreateFolder { at, rename } => {
+                TreeChange::CreateFolder { path: path(BELOW[at]), rename: other(rename, at) }
+            }
+            Attempt::Move { from, to, rename, by_id } => {
+                TreeChange::Move { from: self.at(from, by_id), to: path(BELOW[to]), rename: other(rename, to) }
+            }
+            // Copying the folder itself fails for everybody, as a copy into itself.
+            Attempt::Copy { from, to, rename, by_id } => TreeChange::Copy {
+                from: self.at(from, by_id),
+                rev: None,
+                to: path(BELOW[to]),
+                rename: other(rename, to),
+            },
+            Attempt::Delete { at, by_id } => {
+                TreeChange::Delete { at: self.at(at, by_id), expected_rev: None, brake: NO_BRAKE }
+            }
+            Attempt::Undelete { pick } => {
+                let trashed = *self.trashed.get(pick)?;
+                TreeChange::Untrash { trashed, to: None, rename: None }
+            }
+            Attempt::Restore { at } => {
+                let At::Entry(entry) = self.at(at, true) else { return None };
+                let find = query::find(&self.bed.group.records, space(), &At::Entry(entry)).unwrap();
+                let oldest = find.and_then(|found| {
+                    let all = query::revisions(&self.bed.group.records, space(), found.record.id, None, 100).unwrap();
+                    all.last().map(|revision| revision.rev)
+                });
+                TreeChange::Restore { entry, rev: oldest? }
+            }
+        };
+        let outcome = self.bed.change_by(self.folder, change);
+        if let Outcome::EntryChanged(changed) = &outcome {
+            self.trashed.extend(changed.trashed);
+        }
+        told(&outcome)
+    }
+}
+
+fn told(outcome: &Outcome) -> Option<String> {
+    match outcome {
+        Outcome::EntryChanged(changed) => Some(changed.path.clone()),
+        Outcome::Refused(_) => None,
+        other => panic!("{other:?}"),
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
+
+    /// An editor can do in the folder what an owner can do in a drive with the same contents, gets the same answers,
+    /// and changes nothing elsewhere.
+    #[test]
+    fn a_shared_folder_is_a_drive_of_its_own(attempts in prop::collection::vec(attempts(), 1..40)) {
+        let mut shared = Side { bed: Bed::new(), folder: None, trashed: Vec::new() };
+        for at in ["in/a/c.txt", "out/a/c.txt", "c.txt", "b"] {
+            shared.bed.put(at, WriteMode::Add, false, 3);
+        }
+        let folder = shared.bed.entry("in");
+        shared.bed.let_in(folder, MemberRole::Editor);
+        shared.folder = Some(folder);
+        let mut alone = Side { bed: Bed::new(), folder: None, trashed: Vec::new() };
+        alone.bed.put("a/c.txt", WriteMode::Add, false, 3);
+
+        let [_, outside] = shared.bed.parts();
+        for attempt in &attempts {
+            prop_assert_eq!(shared.attempt(attempt), alone.attempt(attempt), "{:?}", attempt);
+            shared.bed.check();
+            prop_assert_eq!(shared.bed.parts(), [alone.bed.live(), outside.clone()], "after {:?}", attempt);
+        }
+    }
+}
+
+fn bed(role: MemberRole) -> (Bed, EntryId) {
+    let mut bed = Bed::new();
+    for at in ["in/a.txt", "out/b.txt"] {
+        bed.put(at, WriteMode::Add, false, 3);
+    }
+    let folder = bed.entry("in");
+    bed.let_in(folder, role);
+    (bed, folder)
+}
+
+fn create(at: &str) -> TreeChange {
+    TreeChange::CreateFolder { path: path(at), rename: None }
+}
+
+#[test]
+fn ids_of_elsewhere_are_nothing_to_an_editor() {
+    let (mut bed, folder) = bed(MemberRole::Editor);
+    let (outside, parent) = (bed.entry("out/b.txt"), bed.entry("out"));
+    for entry in [outside, parent, EntryId::ROOT] {
+        let at = || At::Entry(entry);
+        let changes = [
+            TreeChange::Move { from: at(), to: path("mine"), rename: None },
+            TreeChange::Copy { from: at(), rev: None, to: path("mine"), rename: None },
+            TreeChange::Delete { at: at(), expected_rev: None, brake: NO_BRAKE },
+            TreeChange::Restore { entry, rev: 1 },
+        ];
+        for change in changes {
+            assert_eq!(refusal(&bed.change_by(Some(folder), change)), Some(&Refusal::NoSuchEntry));
+        }
+    }
+    let Outcome::EntryChanged(deleted) = bed.change(TreeChange::Trash { at: At::Entry(outside), expected_rev: None })
+    else {
+        panic!("not deleted");
+    };
+    let undelete = |to| TreeChange::Untrash { trashed: deleted.trashed.unwrap(), to, rename: None };
+    for to in [None, Some(path("mine"))] {
+        assert_eq!(refusal(&bed.change_by(Some(folder), undelete(to))), Some(&Refusal::NoSuchTrashItem));
+    }
+    bed.check();
+}
+
+/// A place beside the folder is outside of it, also for an entry that is renamed because its name is taken.
+#[test]
+fn nothing_comes_to_stand_beside_the_folder() {
+    let (mut bed, folder) = bed(MemberRole::Editor);
+    let before = bed.live();
+    let (to, rename) = (TreePath::new(), Some(other_name("in")));
+    let changes = [
+        TreeChange::Move { from: At::Path(path("a.txt")), to: to.clone(), rename: rename.clone() },
+        TreeChange::Copy { from: At::Path(path("a.txt")), rev: None, to: to.clone(), rename: rename.clone() },
+        TreeChange::CreateFolder { path: to, rename },
+        TreeChange::Delete { at: At::Entry(folder), expected_rev: None, brake: NO_BRAKE },
+        TreeChange::Move { from: At::Entry(folder), to: path("x"), rename: None },
+    ];
+    for change in changes {
+        assert_eq!(refusal(&bed.change_by(Some(folder), change)), Some(&Refusal::IntoItself));
+    }
+    assert_eq!(refusal(&bed.put_by(Some(folder), "", WriteMode::Add, true, 1)), Some(&Refusal::IntoItself));
+    assert_eq!(bed.live(), before);
+}
+
+#[test]
+fn viewers_change_nothing_and_editors_take_nothing_away_for_good() {
+    let (mut bed, folder) = bed(MemberRole::Viewer);
+    assert_eq!(refusal(&bed.change_by(Some(folder), create("x"))), Some(&Refusal::RoleForbids));
+    bed.let_in(folder, MemberRole::Editor);
+    let entry = bed.entry("in/a.txt");
+    let Outcome::EntryChanged(deleted) =
+        bed.change_by(Some(folder), TreeChange::Delete { at: At::Entry(entry), expected_rev: None, brake: NO_BRAKE })
+    else {
+        panic!("not deleted");
+    };
+    let trashed = deleted.trashed.unwrap();
+    let owners = [
+        TreeChange::Purge { trashed, limit: 10 },
+        TreeChange::RemoveRevision { entry, rev: 1 },
+        TreeChange::MarkRevision { entry, rev: 1, keep: Some(false), label: None },
+        TreeChange::SetMember { folder, user: UserId(8), role: MemberRole::Viewer },
+        TreeChange::RemoveMember { folder, user: UserId(8) },
+        TreeChange::UpdateLink { link: crate::id::LinkId([1; 16]), update: LinkUpdate::default() },
+        TreeChange::ReleaseDevice { device: "test".to_owned(), allowed_until_ms: u64::MAX },
+        TreeChange::Rewind(Rewind { folder, to_ms: 0, cursor: None, limit: 10 }),
+        TreeChange::BeginCopy { from: folder, to: path("x"), rename: None },
+    ];
+    for change in owners {
+        let outcome = bed.change_by(Some(folder), change.clone());
+        assert_eq!(refusal(&outcome), Some(&Refusal::RoleForbids), "{change:?}");
+    }
+    let back = bed.change_by(Some(folder), TreeChange::Untrash { trashed, to: None, rename: None });
+    assert_eq!(told(&back).as_deref(), Some("/a.txt"));
+}
+
+#[test]
+fn who_was_let_out_or_left_is_out_wherever_the_folder_is() {
+    let (mut bed, folder) = bed(MemberRole::Editor);
+    let leave = || TreeChange::RemoveMember { folder, user: MEMBER };
+    bed.change(TreeChange::Move { from: At::Entry(folder), to: path("out/deep/er"), rename: None });
+    assert_eq!(told(&bed.change_by(Some(folder), create("x"))).as_deref(), Some("/x"), "the move does not matter");
+    let Outcome::EntryChanged(deleted) = bed.change(TreeChange::Trash { at: At::Entry(folder), expected_rev: None })
+    else {
+        panic!("not deleted");
+    };
+    assert_eq!(refusal(&bed.change_by(Some(folder), create("y"))), Some(&Refusal::NotAMember));
+    assert_eq!(bed.change_by(Some(folder), leave()), Outcome::Done, "while the folder is in the trash");
+    bed.change(TreeChange::Untrash { trashed: deleted.trashed.unwrap(), to: None, rename: None });
+    assert_eq!(refusal(&bed.change_by(Some(folder), create("y"))), Some(&Refusal::NotAMember));
+    assert_eq!(refusal(&bed.change_by(Some(folder), leave())), Some(&Refusal::NotAMember));
+    let opened = SharedFolder::open(&bed.group.records, space(), folder, MEMBER).unwrap();
+    assert!(opened.is_none());
+}
+
+#[test]
+fn members_go_with_the_folder() {
+    let (mut bed, folder) = bed(MemberRole::Viewer);
+    let Outcome::EntryChanged(deleted) = bed.change(TreeChange::Trash { at: At::Entry(folder), expected_rev: None })
+    else {
+        panic!("not deleted");
+    };
+    bed.check();
+    bed.change(TreeChange::Purge { trashed: deleted.trashed.unwrap(), limit: 100 });
+    bed.check();
+    assert_eq!(query::members(&bed.group.records, space(), folder).unwrap(), []);
+}
+
+#[test]
+fn a_row_that_was_noted_again_is_not_forgotten() {
+    let mut bed = Bed::new();
+    let rows = |bed: &Bed| crate::tree::query::shared_folder::shared(&bed.group.records, owner()).unwrap();
+    let note = || OwnerChange::NoteShared { by: MEMBER, folder: EntryId(9) };
+    let forget = |noted_ms| OwnerChange::ForgetShared { by: MEMBER, folder: EntryId(9), noted_ms };
+    bed.group.commit(note());
+    let first = rows(&bed)[0].noted_ms;
+    bed.group.commit(note());
+    bed.group.commit(forget(first));
+    let [again] = rows(&bed)[..] else { panic!("{:?}", rows(&bed)) };
+    assert!(again.noted_ms > first);
+    bed.group.commit(forget(again.noted_ms));
+    assert_eq!(rows(&bed), []);
+}
+
+/// Otherwise a client that follows the folder would learn former names, which may be the reason why the files were
+/// deleted.
+#[test]
+fn what_was_deleted_before_it_came_is_not_told() {
+    let (mut bed, folder) = bed(MemberRole::Viewer);
+    let seq = query::tree(&bed.group.records, owner(), TREE).unwrap().unwrap().seq;
+    for at in ["in/a.txt", "out/b.txt"] {
+        bed.change(TreeChange::Trash { at: At::Path(path(at)), expected_rev: None });
+    }
+    bed.change(TreeChange::Move { from: At::Path(path("out")), to: path("in/came"), rename: None });
+    let after = ChangesAfter { seq, within: None };
+    let page = query::changes(&bed.group.records, space(), folder, true, &after, 10).unwrap();
+    let path_of = |event: TreeEvent| match event {
+        TreeEvent::Changed { path, .. } | TreeEvent::Removed { path, .. } => path,
+    };
+    let told: Vec<String> = page.events.into_iter().map(path_of).collect();
+    assert_eq!(told, ["/in/a.txt", "/in/came"]);
+}
+
+#[test]
+fn nobody_fills_the_list_of_somebody_else() {
+    let mut bed = Bed::new();
+    let mut note = |by, folder| bed.group.commit(OwnerChange::NoteShared { by, folder: EntryId(folder) });
+    for folder in 0..1_000 {
+        assert_eq!(note(MEMBER, folder), Outcome::Done);
+    }
+    assert_eq!(refusal(&note(MEMBER, 1_000)), Some(&Refusal::TooManyEntries { limit: 1_000 }));
+    assert_eq!(note(MEMBER, 999), Outcome::Done, "again");
+    assert_eq!(note(UserId(8), 1_000), Outcome::Done);
+}

@@ -1,0 +1,166 @@
+//! Metadata view: the interface through which `apply` and the queries read records.
+//! Owns: the trait, and the range of keys that a scan walks.
+//! Does not own: storing the records (the storage engine), their meaning (`record`, `key`).
+
+#[cfg(any(test, feature = "simulation"))]
+mod memory;
+mod overlay;
+
+use std::collections::VecDeque;
+use std::ops::{ControlFlow, Range};
+
+use bytes::Bytes;
+use onggi_storage_engine::format::Record;
+
+use crate::error::Result;
+
+#[cfg(any(test, feature = "simulation"))]
+pub use memory::MemoryView;
+pub use overlay::Overlay;
+
+/// Called for each record of a scan, in order; `Break` ends the scan.
+pub type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>;
+
+/// A consistent set of records, ordered by the unsigned bytes of their keys. Reads may block on the disk.
+pub trait MetadataView {
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>>;
+
+    /// Visits the keys of `range` in ascending order until the visitor breaks.
+    fn scan(&self, range: Range<&[u8]>, visit: Visit<'_>) -> Result<()>;
+
+    /// Visits the keys of `range` in descending order until the visitor breaks.
+    fn scan_reverse(&self, range: Range<&[u8]>, visit: Visit<'_>) -> Result<()>;
+}
+
+/// Returns the record under `key`.
+pub fn record<R: Record>(view: &dyn MetadataView, key: &[u8]) -> Result<Option<R>> {
+    match view.get(key)? {
+        Some(value) => Ok(Some(R::from_bytes(&value)?)),
+        None => Ok(None),
+    }
+}
+
+/// Keys `from ≤ key < to`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyRange {
+    pub from: Vec<u8>,
+    pub to: Vec<u8>,
+}
+
+impl KeyRange {
+    /// Returns the range of all keys that begin with `prefix`.
+    pub fn of_prefix(prefix: Vec<u8>) -> Self {
+        // No key begins with 0xFF (docs/internals/data-layout.md), so every prefix has an upper bound.
+        let to = after_prefix(&prefix).unwrap_or_default();
+        Self { from: prefix, to }
+    }
+
+    /// Returns the part of the range that begins at `from`.
+    #[must_use]
+    pub fn starting_at(mut self, from: Vec<u8>) -> Self {
+        if from > self.from {
+            self.from = from;
+        }
+        self
+    }
+
+    pub fn bounds(&self) -> Range<&[u8]> {
+        &self.from..&self.to
+    }
+}
+
+/// Returns the least key that is greater than every key with this prefix, or `None` if `prefix` is all `0xFF`.
+pub fn after_prefix(prefix: &[u8]) -> Option<Vec<u8>> {
+    let last_below_max = prefix.iter().rposition(|byte| *byte != 0xFF)?;
+    let mut after = prefix[..=last_below_max].to_vec();
+    after[last_below_max] += 1;
+    Some(after)
+}
+
+// Cursor: walks a range of records and skips ahead.
+// Owns: how many records are read at a time. A skip is a new scan from the target, so a listing that folds a million
+// keys into one common prefix costs one seek, not a million reads.
+
+/// Records that are read first, and again after a skip: little is wasted if the next step is a skip, too.
+const RECORDS_FIRST: usize = 4;
+
+const RECORDS_MAX: usize = 1024;
+
+pub(crate) struct Cursor<'a> {
+    view: &'a dyn MetadataView,
+    /// The range that is not read yet.
+    rest: KeyRange,
+    read: VecDeque<(Vec<u8>, Bytes)>,
+    records_next: usize,
+}
+
+impl<'a> Cursor<'a> {
+    pub(crate) fn new(view: &'a dyn MetadataView, range: KeyRange) -> Self {
+        Self { view, rest: range, read: VecDeque::new(), records_next: RECORDS_FIRST }
+    }
+
+    pub(crate) fn peek(&mut self) -> Result<Option<(&[u8], &Bytes)>> {
+        if self.read.is_empty() {
+            self.read_more()?;
+        }
+        Ok(self.read.front().map(|(key, value)| (key.as_slice(), value)))
+    }
+
+    pub(crate) fn advance(&mut self) {
+        self.read.pop_front();
+    }
+
+    /// Goes forward to the first record at or after `target`; stays if it is there already.
+    pub(crate) fn skip_to(&mut self, target: Vec<u8>) {
+        while self.read.front().is_some_and(|(key, _)| *key < target) {
+            self.read.pop_front();
+        }
+        if self.read.is_empty() {
+            self.rest = KeyRange { from: target.max(std::mem::take(&mut self.rest.from)), to: self.rest.to.clone() };
+            self.records_next = RECORDS_FIRST;
+        }
+    }
+
+    /// Goes forward past `key` and everything that begins with it.
+    pub(crate) fn skip_prefix(&mut self, prefix: Vec<u8>) {
+        self.skip_to(KeyRange::of_prefix(prefix).to);
+    }
+
+    /// Goes forward past `key`.
+    pub(crate) fn skip_past(&mut self, mut key: Vec<u8>) {
+        key.push(0);
+        self.skip_to(key);
+    }
+
+    fn read_more(&mut self) -> Result<()> {
+        if self.rest.from >= self.rest.to {
+            return Ok(());
+        }
+        let read = &mut self.read;
+        let wanted = self.records_next;
+        self.view.scan(self.rest.bounds(), &mut |key, value| {
+            read.push_back((key.to_vec(), Bytes::copy_from_slice(value)));
+            if read.len() == wanted { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        })?;
+        self.rest.from = match self.read.back() {
+            Some((last, _)) if self.read.len() == wanted => [last.as_slice(), &[0]].concat(),
+            _ => self.rest.to.clone(),
+        };
+        self.records_next = (self.records_next * 4).min(RECORDS_MAX);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use crate::view::after_prefix;
+
+    #[test]
+    fn after_prefix_is_the_least_upper_bound() {
+        assert_eq!(after_prefix(b"ab"), Some(b"ac".to_vec()));
+        assert_eq!(after_prefix(&[1, 0xFF, 0xFF]), Some(vec![2]));
+        assert_eq!(after_prefix(&[0xFF]), None);
+        assert_eq!(after_prefix(b""), None);
+    }
+}

@@ -1,0 +1,261 @@
+//! Volumes: which disks have which blobs (docs/internals/volumes.md).
+//! Invariant: a node takes a seat only after it was in the target; a volume always has a seat; a node has no more shards
+//! of a volume than may be lost; numbers are not reused.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::apply::{Decision, Draft};
+use crate::error::Result;
+use crate::field::{Field, Record};
+use crate::id::{GroupId, NodeId, OwnerKey, VolumeId};
+use crate::key::SystemSpace;
+use crate::membership::apply::places;
+use crate::membership::partition_map::PartitionMap;
+use crate::membership::{self, GroupRecord, NodeRecord, NodeState, RangeRecord};
+use crate::outcome::{Outcome, Refusal};
+use crate::view::{MetadataView, record};
+
+/// The parts into which the old bytes of a group may be divided, so that they can be spread over many disks.
+pub const OLD_PARTS_MAX: u16 = 16;
+
+#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[record("volume record")]
+pub struct VolumeRecord {
+    pub volume: VolumeId,
+    /// The nodes that have everything that was acknowledged in this volume.
+    pub seats: Vec<NodeId>,
+    /// The nodes that should have it. Equal to `seats` unless the volume is moving.
+    pub target: Vec<NodeId>,
+    /// Increases with every change.
+    pub step: u64,
+    pub holds: Holds,
+    /// The number of data shards. The seats then have one shard each, in this order, the last two of them parity. 0: every
+    /// seat has everything.
+    pub data_shards: u16,
+}
+
+/// The blobs that a volume has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub enum Holds {
+    /// Those whose IDs name the volume.
+    #[tag(0)]
+    New,
+    /// Those without a volume in their IDs that belong to these owners, and are in this part of `parts`.
+    #[tag(1)]
+    Old { owners: RangeRecord, part: u16, parts: u16 },
+}
+
+impl VolumeRecord {
+    pub fn is_settled(&self) -> bool {
+        self.seats == self.target
+    }
+
+    /// Returns the nodes that are getting the bytes, once for each shard.
+    pub fn newcomers(&self) -> impl Iterator<Item = NodeId> {
+        newcomers(&self.seats, &self.target, self.data_shards > 0).map(|(_, node)| node)
+    }
+
+    /// Returns whether the volume has old bytes of `owner`.
+    pub fn holds_old_bytes_of(&self, owner: OwnerKey) -> bool {
+        matches!(self.holds, Holds::Old { owners, .. } if owners.contains(owner))
+    }
+
+    /// Returns the nodes that have the bytes, or are getting them.
+    pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.seats.iter().copied().chain(self.newcomers())
+    }
+}
+
+/// Returns who is in `target` and not in `seats` yet, each with its place. With shards, each place counts by itself,
+/// because a node may have one and be getting another.
+pub fn newcomers(seats: &[NodeId], target: &[NodeId], has_shards: bool) -> impl Iterator<Item = (usize, NodeId)> {
+    let is_new = move |(place, node): &(usize, NodeId)| match has_shards {
+        true => seats.get(*place) != Some(node),
+        false => !seats.contains(node),
+    };
+    target.iter().copied().enumerate().filter(is_new)
+}
+
+// ---- queries ----
+
+/// Every volume, by number.
+pub fn volumes(view: &dyn MetadataView) -> Result<Vec<VolumeRecord>> {
+    membership::query::records(view, &SystemSpace.volumes())
+}
+
+pub fn volume(view: &dyn MetadataView, volume: VolumeId) -> Result<Option<VolumeRecord>> {
+    record(view, &SystemSpace.volume(volume))
+}
+
+// ---- decisions ----
+
+/// Shards that are not data. So many may be lost, and one disk or host has at most so many of a volume.
+pub const PARITY_SHARDS: usize = 2;
+
+/// Creates a volume for each of `seats`. `last` is the last volume that the proposer knew, so that two proposers do not
+/// both create what is missing.
+pub(crate) fn create(
+    draft: &mut Draft<'_>,
+    last: VolumeId,
+    data_shards: u16,
+    seats: &[Vec<NodeId>],
+) -> Decision<Outcome> {
+    if last_volume(draft)? != last {
+        return Err(Refusal::StaleVolume.into());
+    }
+    for seats in seats {
+        check_seats(draft, seats, 1)?;
+        if data_shards > 0 && seats.len() != usize::from(data_shards) + PARITY_SHARDS {
+            return Err(Refusal::InvalidVolume.into());
+        }
+    }
+    let records = seats.iter().map(|seats| (seats.clone(), Holds::New)).collect();
+    put_new(draft, last, data_shards, records)
+}
+
+/// Makes volumes of the bytes that lie with a group, on the nodes that have them. Refused while the group is moving or
+/// being split, and if its bytes are in volumes already.
+pub(crate) fn detach(draft: &mut Draft<'_>, group: GroupId, owners: RangeRecord, parts: u16) -> Decision<Outcome> {
+    let record: GroupRecord = draft.get(&SystemSpace.group_nodes(group))?.ok_or(Refusal::StaleVolume)?;
+    let map: Option<PartitionMap> = draft.get(&SystemSpace.partition_map())?;
+    let has_owners = map.is_some_and(|map| map.range_of(group) == Some(owners));
+    let mut splits = membership::query::splits(draft.view())?.into_iter();
+    let is_split = splits.any(|split| split.parent == group && split.is_under_way());
+    let overlaps =
+        |volume: &VolumeRecord| matches!(volume.holds, Holds::Old { owners: old, .. } if old.overlaps(&owners));
+    let is_detached = volumes(draft.view())?.iter().any(overlaps);
+    if !record.is_settled() || !has_owners || is_split || is_detached || !(1..=OLD_PARTS_MAX).contains(&parts) {
+        return Err(Refusal::StaleVolume.into());
+    }
+    let records = (0..parts).map(|part| (record.voters.clone(), Holds::Old { owners, part, parts })).collect();
+    let last = last_volume(draft)?;
+    put_new(draft, last, 0, records)
+}
+
+pub(crate) fn set_target(
+    draft: &mut Draft<'_>,
+    volume: VolumeId,
+    target: &[NodeId],
+    expected_step: u64,
+) -> Decision<Outcome> {
+    let standing = standing(draft, volume, expected_step)?;
+    let has_shards = standing.data_shards > 0;
+    check_seats(draft, target, if has_shards { PARITY_SHARDS } else { 1 })?;
+    if has_shards && target.len() != standing.seats.len() {
+        return Err(Refusal::InvalidVolume.into());
+    }
+    // The seats stay until all new ones have the bytes. If there are no new ones, the others can go at once.
+    let is_there = newcomers(&standing.seats, target, has_shards).next().is_none();
+    let seats = if is_there { target.to_vec() } else { standing.seats.clone() };
+    put(draft, VolumeRecord { seats, target: target.to_vec(), ..standing });
+    Ok(Outcome::Done)
+}
+
+/// `node` has everything that was acknowledged in the volume, or all of its shards of that.
+pub(crate) fn take_seat(
+    draft: &mut Draft<'_>,
+    volume: VolumeId,
+    node: NodeId,
+    expected_step: u64,
+) -> Decision<Outcome> {
+    let mut standing = standing(draft, volume, expected_step)?;
+    if !standing.newcomers().any(|newcomer| newcomer == node) {
+        return Err(Refusal::StaleVolume.into());
+    }
+    if standing.data_shards == 0 {
+        standing.seats.push(node);
+    } else {
+        // Its shards are those of the nodes that leave.
+        let places = standing.seats.iter_mut().zip(&standing.target);
+        places.filter(|(_, newcomer)| **newcomer == node).for_each(|(seat, _)| *seat = node);
+    }
+    if standing.newcomers().next().is_none() {
+        standing.seats.clone_from(&standing.target);
+    }
+    put(draft, standing);
+    Ok(Outcome::Done)
+}
+
+/// Returns how many volumes name one of these nodes.
+pub(crate) fn held_by(draft: &Draft<'_>, nodes: &BTreeSet<NodeId>) -> Decision<u32> {
+    let volumes = volumes(draft.view())?;
+    let held = volumes.iter().filter(|volume| volume.nodes().any(|node| nodes.contains(&node)));
+    Ok(u32::try_from(held.count()).unwrap_or(u32::MAX))
+}
+
+/// Returns how many disks or hosts the shards of all volumes need, so that any one of them may be lost.
+pub fn units_needed<'a>(volumes: impl IntoIterator<Item = &'a VolumeRecord>) -> usize {
+    let with_shards = volumes.into_iter().filter(|volume| volume.data_shards > 0);
+    with_shards.map(|volume| volume.seats.len().div_ceil(PARITY_SHARDS)).max().unwrap_or(0)
+}
+
+/// Returns how many more disks or hosts must be there and up, so that all shards can leave those that are lost or being
+/// emptied.
+pub fn units_missing<'a>(
+    nodes: impl IntoIterator<Item = &'a NodeRecord>,
+    volumes: impl IntoIterator<Item = &'a VolumeRecord>,
+    is_up: impl Fn(NodeId) -> bool,
+) -> u64 {
+    let nodes: Vec<&NodeRecord> = nodes.into_iter().collect();
+    let is_usable = |node: &&NodeRecord| node.state == NodeState::Active && node.weight > 0 && is_up(node.node);
+    let usable: Vec<&NodeRecord> = nodes.iter().copied().filter(is_usable).collect();
+    let known: BTreeSet<NodeId> = usable.iter().map(|node| node.node).collect();
+    let waiting = volumes.into_iter().filter(|volume| volume.nodes().any(|node| !known.contains(&node)));
+    units_needed(waiting).saturating_sub(places(&nodes, &usable)) as u64
+}
+
+fn standing(draft: &Draft<'_>, volume: VolumeId, expected_step: u64) -> Decision<VolumeRecord> {
+    let standing: Option<VolumeRecord> = draft.get(&SystemSpace.volume(volume))?;
+    let standing = standing.filter(|standing| standing.step == expected_step);
+    Ok(standing.ok_or(Refusal::StaleVolume)?)
+}
+
+/// Volumes are never deleted, so the number after the last one was never used.
+fn last_volume(draft: &Draft<'_>) -> Decision<VolumeId> {
+    Ok(volumes(draft.view())?.last().map_or(VolumeId(0), |volume| volume.volume))
+}
+
+/// Refused if a node is no member, or has more than `most` of the seats.
+fn check_seats(draft: &Draft<'_>, seats: &[NodeId], most: usize) -> Decision<()> {
+    let mut held: BTreeMap<&NodeId, usize> = BTreeMap::new();
+    seats.iter().for_each(|node| *held.entry(node).or_default() += 1);
+    if seats.is_empty() || held.values().any(|held| *held > most) {
+        return Err(Refusal::InvalidVolume.into());
+    }
+    for node in held.into_keys() {
+        let record: Option<NodeRecord> = draft.get(&SystemSpace.node(*node))?;
+        if record.is_none_or(|record| record.state == NodeState::Removed) {
+            return Err(Refusal::InvalidVolume.into());
+        }
+    }
+    Ok(())
+}
+
+fn put_new(
+    draft: &mut Draft<'_>,
+    last: VolumeId,
+    data_shards: u16,
+    new: Vec<(Vec<NodeId>, Holds)>,
+) -> Decision<Outcome> {
+    if new.len() as u64 > u64::from(VolumeId::MAX.0 - last.0) {
+        return Err(Refusal::InvalidVolume.into());
+    }
+    for (number, (seats, holds)) in (last.0 + 1..).zip(new) {
+        let (volume, target) = (VolumeId(number), seats.clone());
+        put(draft, VolumeRecord { volume, target, seats, step: 0, holds, data_shards });
+    }
+    Ok(Outcome::Done)
+}
+
+fn put(draft: &mut Draft<'_>, record: VolumeRecord) {
+    let record = VolumeRecord { step: record.step + 1, ..record };
+    draft.put(SystemSpace.volume(record.volume), &record);
+}
+
+/// Returns the part of an owner's old bytes to which a blob belongs.
+pub fn old_part(spread: u64, parts: u16) -> u16 {
+    (spread % u64::from(parts.max(1))) as u16
+}
+
+#[cfg(test)]
+mod volume_test;

@@ -1,0 +1,129 @@
+//! Volumes are created, moved and taken, and a change from an outdated record is refused.
+
+use crate::id::{GroupId, NodeId, OwnerKey, TokenId, VolumeId};
+use crate::membership::partition_map::PartitionMap;
+use crate::membership::{self, GroupRecord, NodeState, NodeUpdate, RangeRecord};
+use crate::outcome::{Outcome, Refusal};
+use crate::system_change::SystemChange;
+use crate::test_group::TestGroup;
+use crate::testing::new_node;
+use crate::volume::{self, Holds};
+
+fn nodes(numbers: &[u64]) -> Vec<NodeId> {
+    numbers.iter().copied().map(NodeId).collect()
+}
+
+fn refused(refusal: Refusal) -> Outcome {
+    Outcome::Refused(refusal)
+}
+
+/// Returns a system group with nodes 1 to 4.
+fn cluster() -> TestGroup {
+    let mut group = TestGroup::new();
+    group.commit_system(SystemChange::RegisterFounder { founder: new_node(NodeId(1)) });
+    for node in 2..=4 {
+        let token = TokenId([node; 16]);
+        group.commit_system(SystemChange::CreateJoinToken { token, expires_ms: u64::MAX, zone: None });
+        let admitted = group.commit_system(SystemChange::AdmitNode { token, node: new_node(NodeId(node.into())) });
+        assert_eq!(admitted, Outcome::NodeAdmitted { node: NodeId(node.into()) });
+    }
+    group
+}
+
+/// Returns the seats and the target of each volume.
+fn shown(group: &TestGroup) -> Vec<(Vec<u64>, Vec<u64>)> {
+    let numbers = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
+    let volumes = volume::volumes(&group.records).expect("reads");
+    volumes.iter().map(|volume| (numbers(&volume.seats), numbers(&volume.target))).collect()
+}
+
+fn set_target(volume: u32, target: &[u64], expected_step: u64) -> SystemChange {
+    SystemChange::SetVolumeTarget { volume: VolumeId(volume), target: nodes(target), expected_step }
+}
+
+fn take_seat(volume: u32, node: u64, expected_step: u64) -> SystemChange {
+    SystemChange::TakeSeat { volume: VolumeId(volume), node: NodeId(node), expected_step }
+}
+
+#[test]
+fn a_volume_moves_when_all_its_new_nodes_have_everything() {
+    let mut group = cluster();
+    let create = |last, seats: &[&[u64]]| SystemChange::CreateVolumes {
+        last: VolumeId(last),
+        data_shards: 0,
+        seats: seats.iter().map(|seats| nodes(seats)).collect(),
+    };
+    assert_eq!(group.commit_system(create(0, &[&[1, 2], &[2, 3]])), Outcome::Done);
+    assert_eq!(group.commit_system(create(0, &[&[1, 2]])), refused(Refusal::StaleVolume), "another one was first");
+    assert_eq!(group.commit_system(create(2, &[&[1, 9]])), refused(Refusal::InvalidVolume), "node 9 is unknown");
+    assert_eq!(group.commit_system(create(2, &[&[1, 1]])), refused(Refusal::InvalidVolume));
+
+    assert_eq!(group.commit_system(set_target(1, &[3, 4], 1)), Outcome::Done);
+    assert_eq!(group.commit_system(set_target(1, &[1, 4], 1)), refused(Refusal::StaleVolume));
+    assert_eq!(shown(&group)[0], (vec![1, 2], vec![3, 4]), "the old nodes stay until the new ones have the bytes");
+    assert_eq!(group.commit_system(take_seat(1, 1, 2)), refused(Refusal::StaleVolume), "it has one already");
+    assert_eq!(group.commit_system(take_seat(1, 4, 2)), Outcome::Done);
+    assert_eq!(shown(&group)[0], (vec![1, 2, 4], vec![3, 4]));
+    assert_eq!(group.commit_system(take_seat(1, 3, 3)), Outcome::Done);
+    assert_eq!(shown(&group)[0], (vec![3, 4], vec![3, 4]));
+
+    let remove = |node| SystemChange::UpdateNode {
+        node: NodeId(node),
+        update: NodeUpdate { state: Some(NodeState::Removed), ..NodeUpdate::default() },
+    };
+    assert_eq!(group.commit_system(remove(3)), refused(Refusal::NodeHoldsVolumes { volumes: 2 }));
+    assert_eq!(group.commit_system(remove(1)), Outcome::Done, "it has none");
+}
+
+#[test]
+fn a_node_takes_a_second_shard_where_there_are_few_nodes() {
+    let mut group = cluster();
+    let create = |data_shards, seats: &[u64]| SystemChange::CreateVolumes {
+        last: VolumeId(0),
+        data_shards,
+        seats: vec![nodes(seats)],
+    };
+    assert_eq!(group.commit_system(create(2, &[1, 2, 3, 1])), refused(Refusal::InvalidVolume), "there is node 4");
+    assert_eq!(group.commit_system(create(2, &[1, 2, 3, 4])), Outcome::Done);
+    let drain = |node| SystemChange::UpdateNode {
+        node: NodeId(node),
+        update: NodeUpdate { state: Some(NodeState::Draining), ..NodeUpdate::default() },
+    };
+    assert_eq!(group.commit_system(drain(4)), Outcome::Done);
+    assert_eq!(group.commit_system(drain(3)), Outcome::Done, "four shards are safe on two nodes");
+    assert_eq!(group.commit_system(drain(2)), refused(Refusal::TooFewNodes { needed: 2 }));
+
+    assert_eq!(group.commit_system(set_target(1, &[1, 2, 1, 1], 1)), refused(Refusal::InvalidVolume), "too many");
+    assert_eq!(group.commit_system(set_target(1, &[1, 2, 1], 1)), refused(Refusal::InvalidVolume), "too few");
+    assert_eq!(group.commit_system(set_target(1, &[1, 2, 2, 1], 1)), Outcome::Done);
+    assert_eq!(shown(&group)[0], (vec![1, 2, 3, 4], vec![1, 2, 2, 1]), "nothing moves before the bytes");
+    assert_eq!(group.commit_system(take_seat(1, 1, 2)), Outcome::Done);
+    assert_eq!(shown(&group)[0], (vec![1, 2, 3, 1], vec![1, 2, 2, 1]));
+    assert_eq!(group.commit_system(take_seat(1, 1, 3)), refused(Refusal::StaleVolume), "it has both");
+    assert_eq!(group.commit_system(take_seat(1, 2, 3)), Outcome::Done);
+    assert_eq!(shown(&group)[0], (vec![1, 2, 2, 1], vec![1, 2, 2, 1]));
+
+    let missing = |down: &[u64]| {
+        let nodes = membership::query::nodes(&group.records).expect("reads");
+        let volumes = volume::volumes(&group.records).expect("reads");
+        volume::units_missing(&nodes, &volumes, |node| !down.contains(&node.0))
+    };
+    assert_eq!((missing(&[]), missing(&[3, 4]), missing(&[2]), missing(&[1, 2])), (0, 0, 1, 2));
+}
+
+#[test]
+fn old_bytes_become_volumes_where_they_are_and_only_once() {
+    let mut group = cluster();
+    group.commit_system(SystemChange::SetPartitionMap { map: PartitionMap::even(2) });
+    let record = GroupRecord::settled(GroupId(2), nodes(&[1, 2, 3]));
+    group.commit_system(SystemChange::SetGroup { record, expected_step: 0 });
+    let owners = |first| RangeRecord { first: OwnerKey(first), last: OwnerKey(u64::MAX) };
+    let detach = |first, parts| SystemChange::DetachBytes { group: GroupId(2), owners: owners(first), parts };
+    assert_eq!(group.commit_system(detach(7, 2)), refused(Refusal::StaleVolume), "the group has another range");
+    assert_eq!(group.commit_system(detach(1 << 63, 2)), Outcome::Done);
+    assert_eq!(group.commit_system(detach(1 << 63, 2)), refused(Refusal::StaleVolume));
+    let all = volume::volumes(&group.records).expect("reads");
+    let parts: Vec<Holds> = all.iter().map(|volume| volume.holds).collect();
+    let part = |part| Holds::Old { owners: owners(1 << 63), part, parts: 2 };
+    assert_eq!((parts, &all[0].seats), (vec![part(0), part(1)], &nodes(&[1, 2, 3])));
+}
