@@ -8,6 +8,7 @@
 mod client;
 mod clock;
 mod dice;
+mod failing_disks;
 mod invariants;
 mod journal;
 mod node;
@@ -36,8 +37,10 @@ use tokio::task::JoinError;
 use tokio_util::sync::CancellationToken;
 
 use self::client::{Client, Records};
+use self::failing_disks::DiskFaults;
 use self::trouble::{Allowed, make_trouble, shrink};
 use self::world::World;
+use crate::data::Code;
 use crate::peer::memory::Calls;
 use crate::testing;
 
@@ -69,6 +72,8 @@ struct Scenario {
     is_one_host: bool,
     /// The operator gives nodes back until no more may leave.
     shrinks: bool,
+    disk_faults: Option<DiskFaults>,
+    code: Code,
     allowed: Allowed,
     trouble: Duration,
 }
@@ -80,7 +85,26 @@ impl Scenario {
         let shrinks = seed % 23 == 7;
         let nodes = if shrinks { [8, 6][(seed / 23 % 2) as usize] } else { [3, 3, 4, 6][(seed % 4) as usize] };
         let groups = 1 + (seed / 4 % 3) as u32;
-        Self { nodes, groups, is_one_host: seed.is_multiple_of(5), shrinks, allowed: Allowed::ALL, trouble }
+        let (is_one_host, allowed) = (seed.is_multiple_of(5), Allowed::ALL);
+        let plain = Self { nodes, groups, is_one_host, shrinks, disk_faults: None, code: Code::Auto, allowed, trouble };
+        if seed % 7 != 3 || shrinks {
+            return plain;
+        }
+        let (nodes, is_one_host, code, disk_faults) = [
+            (4, true, Code::Auto, DiskFaults::One),
+            (6, false, Code::Auto, DiskFaults::Two),
+            (3, false, Code::Auto, DiskFaults::One),
+            (4, true, Code::Shards(2), DiskFaults::One),
+            (6, true, Code::Auto, DiskFaults::Two),
+            (6, false, Code::Auto, DiskFaults::One),
+            (4, true, Code::Auto, DiskFaults::Two),
+        ][(seed / 7 % 7) as usize];
+        // An operator who drains a disk while another one dies may lose data, and so does a second death among other faults.
+        let allowed = match disk_faults {
+            DiskFaults::One => Allowed { members: false, ..allowed },
+            DiskFaults::Two => Allowed { groups: true, ..Allowed::NOTHING },
+        };
+        Self { nodes, is_one_host, code, disk_faults: Some(disk_faults), allowed, trouble: TROUBLE, ..plain }
     }
 }
 
@@ -126,8 +150,14 @@ async fn live(seed: u64, scenario: Scenario, world: &World, records: &Arc<Record
     let stop = CancellationToken::new();
     let clients: Vec<_> = (0..CLIENTS).map(|number| tokio::spawn(client(number).run(stop.clone()))).collect();
     let shrinking = scenario.shrinks.then(|| tokio::spawn(shrink(world.clone())));
-    make_trouble(world.clone(), scenario.allowed, scenario.trouble).await;
-    world.heal().await;
+    let trouble = async {
+        make_trouble(world.clone(), scenario.allowed, scenario.trouble).await;
+        world.heal().await;
+    };
+    match scenario.disk_faults {
+        Some(faults) => failing_disks::during(world, faults, trouble).await,
+        None => trouble.await,
+    }
     if let Some(shrinking) = shrinking {
         passed_on(shrinking.await);
     }
@@ -138,6 +168,9 @@ async fn live(seed: u64, scenario: Scenario, world: &World, records: &Arc<Record
     invariants::converge(world).await;
     for (_, up) in world.up() {
         client(CLIENTS).read_all(&up, Duration::ZERO).await;
+    }
+    if scenario.disk_faults.is_some() {
+        failing_disks::check_nothing_is_damaged(world).await;
     }
     if scenario.shrinks {
         for (id, up) in world.up() {

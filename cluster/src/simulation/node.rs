@@ -16,6 +16,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::Scenario;
 use super::clock::SimulatedClock;
 use crate::cluster::{Cluster, ClusterNetwork, ClusterOptions, MembershipOptions};
 use crate::data::{DataKey, EncryptionOptions, RepairOptions};
@@ -34,6 +35,8 @@ pub const INLINE_BYTES_MAX: u32 = 64;
 /// Longer than any put takes from its last byte to its commit, with clocks that are wrong by up to
 /// `CLOCK_WRONG_MAX_MS`.
 pub const GRACE: Duration = Duration::from_secs(15);
+/// Where disks die, the time after which one is rebuilt on the others.
+pub const GONE_AFTER: Duration = Duration::from_secs(8);
 pub const CLOCK_WRONG_MAX_MS: i64 = 2000;
 pub const SYNC_TIME: Duration = Duration::from_millis(1);
 
@@ -48,6 +51,16 @@ pub struct Node {
     pub process: Process,
     /// Number of processes so far.
     pub starts: u64,
+    pub health: DiskHealth,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum DiskHealth {
+    Good,
+    /// Bits flip on it.
+    Bad,
+    /// No process starts on it.
+    Dead,
 }
 
 pub enum Process {
@@ -70,7 +83,7 @@ impl Node {
         let (fs, database) = (SimulatedDisk::new(DRIVE_BYTES, Fuse::never()), MemoryDatabase::default());
         database.set_sync_time(SYNC_TIME);
         let clock = Arc::new(SimulatedClock::new(begun));
-        Self { fs, database, clock, process: Process::None, starts: 0 }
+        Self { fs, database, clock, process: Process::None, starts: 0, health: DiskHealth::Good }
     }
 
     /// Leaves room for `free_bytes` more, or for everything.
@@ -110,7 +123,7 @@ impl Node {
 pub async fn open(
     node: NodeId,
     newest_level: Level,
-    groups: u32,
+    scenario: Scenario,
     environment: Environment,
     database: MemoryDatabase,
     network: Network,
@@ -125,7 +138,9 @@ pub async fn open(
     let options = ClusterOptions {
         node,
         newest_level,
-        groups,
+        groups: scenario.groups,
+        code: scenario.code,
+        gone_after: if scenario.disk_faults.is_some() { GONE_AFTER } else { ClusterOptions::default().gone_after },
         inline_bytes_max: INLINE_BYTES_MAX,
         chunk_bytes: CHUNK_BYTES,
         shard_bytes_min: SHARD_BYTES_MIN,

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Scenario;
-use super::node::{self, Node, Process, SYNC_TIME, Up};
+use super::node::{self, DiskHealth, Node, Process, SYNC_TIME, Up};
 use crate::cluster::Cluster;
 use crate::id::{BucketId, GroupId, NodeId, OwnerKey, TokenId, UserId};
 use crate::metadata::command::Change;
@@ -39,10 +39,10 @@ pub const QUICK: std::ops::RangeInclusive<Duration> = Duration::from_millis(1)..
 /// Cheap to clone; all clones share their state.
 #[derive(Clone)]
 pub struct World {
-    inner: Arc<Inner>,
+    inner: Arc<WorldState>,
 }
 
-struct Inner {
+struct WorldState {
     begun: Instant,
     scenario: Scenario,
     network: Network,
@@ -70,7 +70,7 @@ impl World {
     pub async fn found(seed: u64, scenario: Scenario) -> Self {
         let network = Network::new(NetworkOptions { seed, delay: QUICK, ..NetworkOptions::default() });
         let world = Self {
-            inner: Arc::new(Inner {
+            inner: Arc::new(WorldState {
                 begun: Instant::now(),
                 scenario,
                 network,
@@ -187,16 +187,16 @@ impl World {
         }
         let mut nodes = self.nodes();
         let node = nodes.entry(id).or_insert_with(|| Node::new(self.inner.begun));
-        if !matches!(node.process, Process::None) {
+        if !matches!(node.process, Process::None) || node.health == DiskHealth::Dead {
             return;
         }
         node.starts += 1;
-        let (start, groups, network) = (node.starts, self.inner.scenario.groups, self.inner.network.clone());
+        let (start, scenario, network) = (node.starts, self.inner.scenario, self.inner.network.clone());
         // The operator uses the first stop of the oldest nodes for an upgrade. So two releases run side by side until then.
-        // A cluster that shrinks has volumes from the start.
-        let is_old = start == 1 && id.0 <= OLD_NODES && !self.inner.scenario.shrinks;
+        // A cluster that shrinks, or loses disks, has volumes from the start.
+        let is_old = start == 1 && id.0 <= OLD_NODES && !scenario.shrinks && scenario.disk_faults.is_none();
         let newest_level = if is_old { Level(1) } else { Level(2) };
-        let opening = node::open(id, newest_level, groups, node.environment(), node.database.clone(), network);
+        let opening = node::open(id, newest_level, scenario, node.environment(), node.database.clone(), network);
         let world = self.clone();
         node.process = Process::Starting(tokio::spawn(async move {
             match opening.await {
@@ -262,14 +262,40 @@ impl World {
     /// A removal may have been in progress when the faults ended.
     async fn wait_until_up_or_removed(&self, id: NodeId) {
         let is_removed = || self.inner.buried.lock().contains(&id);
-        let is_up = || self.nodes().get(&id).and_then(Node::up).is_some();
+        let is_up = || self.nodes().get(&id).is_some_and(|node| node.up().is_some() || node.health == DiskHealth::Dead);
         while !is_removed() && !is_up() {
             assert!(self.passed() < Duration::from_secs(3600), "node {} does not come up", id.0);
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
+    // ---- disks ----
+
+    fn set_health(&self, id: NodeId, health: DiskHealth) {
+        self.nodes().get_mut(&id).expect("is known").health = health;
+    }
+
+    pub fn set_bad_disk(&self, id: NodeId) {
+        self.set_health(id, DiskHealth::Bad);
+    }
+
+    pub fn kill_disk(&self, id: NodeId) {
+        self.note(|| format!("the disk of node {} dies", id.0));
+        self.set_health(id, DiskHealth::Dead);
+        self.end(id, Crash::SomeSectors);
+    }
+
+    pub fn revive_disk(&self, id: NodeId) {
+        self.set_health(id, DiskHealth::Bad);
+        self.start(id);
+    }
+
     // ---- members ----
+
+    /// Starts those, too, of which it was not known whether they had been admitted.
+    pub fn start_members(&self) {
+        self.members().into_iter().for_each(|id| self.start(id));
+    }
 
     /// Returns `false` if it is not known whether the node was admitted.
     pub async fn admit(&self, through: &Cluster, node: NodeId) -> bool {

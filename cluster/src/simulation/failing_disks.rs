@@ -1,0 +1,157 @@
+//! Disks that flip bits and then die, in any phase of writes, rebuilds and moves. A dead disk is replaced by a new one,
+//! or comes back with the contents that it had.
+//! Invariant: a disk dies only while the status says that one may, so nothing may be lost.
+
+use std::path::Path;
+use std::time::Duration;
+
+use onggi_storage_engine::env::FileSystem as _;
+use tokio::time::sleep;
+
+use super::node::GONE_AFTER;
+use super::world::World;
+use crate::id::NodeId;
+use crate::metadata::membership::{NodeState, NodeUpdate};
+use crate::placement::Safety;
+
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+const WAIT_MAX: Duration = Duration::from_secs(240);
+/// A disk with a damaged header of an extent is refused at its start.
+const EXTENT_HEADER_BYTES: usize = 4096;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiskFaults {
+    /// One disk, among other faults.
+    One,
+    /// A second one dies as soon as the status allows it, which is during the rebuild where there are shards.
+    Two,
+}
+
+/// Lets disks fail while `trouble` runs. When this returns, every member is up, or about to be.
+pub async fn during(world: &World, faults: DiskFaults, trouble: impl Future<Output = ()>) {
+    until(world, "every disk may fail", || {
+        all_say(world, |safety| safety.disks_may_fail > 0 && safety.volumes_moving == 0)
+    })
+    .await;
+    let deaths = async {
+        let mut dead = vec![decay_and_die(world).await];
+        if faults == DiskFaults::Two {
+            until(world, "a second disk may fail", || all_say(world, |safety| safety.disks_may_fail > 0)).await;
+            let moving = world.up().iter().map(|(_, up)| up.cluster.safety().volumes_moving).max().unwrap_or(0);
+            world.note(|| format!("{moving} volumes are moving"));
+            dead.push(any_up(world));
+            world.kill_disk(dead[1]);
+        }
+        sleep(Duration::from_millis(world.roll(0..2 * GONE_AFTER.as_millis() as u64))).await;
+        dead
+    };
+    let (dead, ()) = futures::join!(deaths, trouble);
+    world.start_members();
+    for node in dead {
+        if world.roll(0..2) == 0 {
+            world.note(|| format!("the disk of node {} is back with its old contents", node.0));
+            world.revive_disk(node);
+            world.wait_until_up(node).await;
+        } else {
+            replace(world, node).await;
+        }
+    }
+}
+
+async fn decay_and_die(world: &World) -> NodeId {
+    let bad = any_up(world);
+    world.set_bad_disk(bad);
+    for _ in 0..world.roll(0..40) {
+        sleep(Duration::from_millis(world.roll(0..800))).await;
+        flip_a_bit(world, bad);
+    }
+    if world.roll(0..3) == 0 {
+        // The disk dies while volumes move to a new one.
+        add_disk(world).await;
+        sleep(Duration::from_millis(world.roll(0..3000))).await;
+    }
+    world.kill_disk(bad);
+    // By then, writes that did not reach all seats have been completed, and the rebuild begins.
+    sleep(GONE_AFTER).await;
+    bad
+}
+
+fn flip_a_bit(world: &World, node: NodeId) {
+    let Some(fs) = world.nodes().get(&node).map(|node| node.fs.clone()) else { return };
+    let extents = fs.list(Path::new("/drive/extents")).expect("lists");
+    let Some(extent) = extents.get(world.roll(0..extents.len().max(1) as u64) as usize) else { return };
+    // Zeros at the end are room for further chunks.
+    let end = fs.content(extent).iter().rposition(|byte| *byte != 0).unwrap_or(0);
+    if end > EXTENT_HEADER_BYTES {
+        let offset = world.roll(EXTENT_HEADER_BYTES as u64..end as u64);
+        world.note(|| format!("a bit flips on node {} at {offset} of {}", node.0, extent.display()));
+        fs.flip(extent, offset, 1 << world.roll(0..8));
+    }
+}
+
+/// Adds no disk if the answer is lost.
+async fn add_disk(world: &World) {
+    let (Some((_, through)), new) = (world.up().pop(), world.next_number()) else { return };
+    world.note(|| format!("node {} joins the cluster", new.0));
+    if world.admit(&through.cluster, new).await {
+        world.start(new);
+    }
+}
+
+/// Does what the manual tells an operator: adds a disk, drains the dead one, and removes it when it is empty.
+async fn replace(world: &World, dead: NodeId) {
+    world.note(|| format!("the disk of node {} is replaced", dead.0));
+    add_disk(world).await;
+    let end = world.passed() + WAIT_MAX;
+    for state in [NodeState::Draining, NodeState::Removed] {
+        loop {
+            world.start_members();
+            let through = world.wait_until_up(any_up(world)).await;
+            let is_there = through.placement().nodes.get(&dead).is_some_and(|record| record.state == state);
+            if is_there
+                || world.update(&through, dead, NodeUpdate { state: Some(state), ..NodeUpdate::default() }).await
+            {
+                break;
+            }
+            assert!(world.passed() < end, "node {} does not become {state:?}: {:?}", dead.0, through.safety());
+            sleep(Duration::from_secs(1)).await;
+        }
+    }
+    world.bury(dead);
+}
+
+/// Reads everything on every disk, until the flipped bits are repaired or gone with their chunks.
+pub async fn check_nothing_is_damaged(world: &World) {
+    let end = world.passed() + WAIT_MAX;
+    for (id, up) in world.up() {
+        let chunks = up.cluster.engine().chunk_store();
+        for (blob, _) in chunks.blobs(None, usize::MAX).await.expect("looks") {
+            for (number, _) in chunks.chunks_of(vec![blob]).await.expect("looks").remove(0) {
+                let is_damaged = |error: onggi_storage_engine::error::Error| {
+                    error.kind == onggi_storage_engine::error::ErrorKind::Corrupt
+                };
+                while chunks.read_from(blob.chunk(number), 0).await.is_err_and(is_damaged) {
+                    assert!(world.passed() < end, "chunk {number} of {blob:?} stays damaged on node {}", id.0);
+                    sleep(Duration::from_secs(1)).await;
+                }
+            }
+        }
+    }
+}
+
+fn any_up(world: &World) -> NodeId {
+    let up = world.up();
+    up[world.roll(0..up.len() as u64) as usize].0
+}
+
+fn all_say(world: &World, holds: impl Fn(Safety) -> bool) -> bool {
+    world.up().iter().all(|(_, up)| holds(up.cluster.safety()))
+}
+
+async fn until(world: &World, what: &str, holds: impl Fn() -> bool) {
+    let end = world.passed() + WAIT_MAX;
+    while !holds() {
+        assert!(world.passed() < end, "not within {WAIT_MAX:?}: {what}");
+        sleep(LOOK_EVERY).await;
+    }
+}
