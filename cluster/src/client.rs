@@ -44,10 +44,10 @@ pub enum Route {
 /// Cheap to clone.
 #[derive(Clone)]
 pub struct MetadataClient {
-    inner: Arc<Inner>,
+    inner: Arc<ClientParts>,
 }
 
-struct Inner {
+struct ClientParts {
     proposer: Proposer,
     reader: Reader,
     environment: Environment,
@@ -63,7 +63,7 @@ impl MetadataClient {
     ) -> Self {
         let in_flight = Arc::new(Semaphore::new(proposals_in_flight_max));
         let (proposer, reader) = (Proposer::new(routing.clone(), admission), Reader::new(routing));
-        Self { inner: Arc::new(Inner { proposer, reader, environment, in_flight }) }
+        Self { inner: Arc::new(ClientParts { proposer, reader, environment, in_flight }) }
     }
 
     /// Commits a change in the owner's group, or in the system group. A refusal is an `Outcome`, not an error.

@@ -25,7 +25,7 @@ use crate::metadata::membership::NodeState;
 use crate::peer::{AddressBook, Peers};
 use crate::placement::mover::{GoneNodes, targets};
 use crate::placement::planner::{GroupView, NodeView};
-use crate::placement::{Progress, Safety, Surveyor};
+use crate::placement::{Progress, Safety, SafetyOptions, Surveyor};
 use crate::raft::work::Work;
 use crate::raft::{Group, GroupSet, GroupStatus};
 
@@ -61,10 +61,10 @@ pub struct GroupWithoutQuorum {
 /// Cheap to clone. All clones share the same state.
 #[derive(Clone)]
 pub struct Cluster {
-    inner: Arc<Inner>,
+    inner: Arc<ClusterParts>,
 }
 
-struct Inner {
+struct ClusterParts {
     node: NodeId,
     peers: Peers,
     addresses: AddressBook,
@@ -78,6 +78,7 @@ struct Inner {
     engine: Arc<StorageEngine>,
     repair_is_held: Arc<AtomicBool>,
     gone: GoneNodes,
+    safety: SafetyOptions,
     tasks: Tasks,
 }
 
@@ -188,7 +189,7 @@ impl Cluster {
     /// Returns what may fail at this moment, as far as this node knows.
     pub fn safety(&self) -> Safety {
         let rooms = self.inner.data.rooms();
-        Safety::of(&self.placement(), |node| self.is_up(node), |node| rooms.of(node))
+        Safety::of(&self.placement(), self.inner.safety, |node| self.is_up(node), |node| rooms.of(node))
     }
 
     /// Returns what remains to be copied until every group is on its target nodes, as reported by the nodes that

@@ -59,6 +59,7 @@ pub use backfills::Backfills;
 pub use backfills::{FillReport, GroupFill, ask as ask_fill_report};
 pub use blob_changes::BlobLayout;
 pub use blob_changes::{BlobChanges, BlobQueues};
+pub use code::Code;
 pub use counters::{RepairStatus, ReplicationStatus};
 pub use encryption::{DataKey, EncryptionOptions};
 pub use group_state::{GroupState, GroupStates};
@@ -81,6 +82,7 @@ pub struct DataOptions {
     pub chunk_bytes: u32,
     /// Smaller shards would need more operations of the disks than copies.
     pub shard_bytes_min: u64,
+    pub code: Code,
     /// `None`: bodies are stored as they are.
     pub encryption: Option<Encryption>,
 }
@@ -88,11 +90,17 @@ pub struct DataOptions {
 impl DataOptions {
     /// Returns the options for one more body while `writers` others are being written. A body holds up to three chunks
     /// in memory, so chunks get smaller as the number of bodies grows: 64 bodies hold 144 MiB, not the 768 MiB of 4 MiB
-    /// chunks.
-    fn beside(&self, writers: usize) -> Self {
+    /// chunks. They stay large enough for `data_shards`.
+    fn beside(&self, writers: usize, data_shards: u8) -> Self {
         let crowd = (writers / WRITERS_OF_FULL_CHUNKS_MAX + 1).next_power_of_two() as u32;
-        let least = CHUNK_BYTES_MIN.max(self.inline_bytes_max + 1).min(self.chunk_bytes);
+        let of_shards = u32::try_from(u64::from(data_shards) * self.shard_bytes_min).unwrap_or(u32::MAX);
+        let least = CHUNK_BYTES_MIN.max(self.inline_bytes_max + 1).max(of_shards).min(self.chunk_bytes);
         Self { chunk_bytes: (self.chunk_bytes / crowd.max(1)).max(least), ..self.clone() }
+    }
+
+    /// Returns into how many data shards a body may be divided, whose first chunk has this size.
+    fn data_shards_max(&self, chunk_bytes: usize) -> u64 {
+        (chunk_bytes as u64 / self.shard_bytes_min).min(self.code.data_shards_max().into())
     }
 }
 
@@ -104,10 +112,10 @@ const CHUNK_BYTES_MIN: u32 = 256 * 1024;
 /// Cheap to clone.
 #[derive(Clone)]
 pub struct DataClient {
-    inner: Arc<Inner>,
+    inner: Arc<DataClientParts>,
 }
 
-struct Inner {
+struct DataClientParts {
     environment: Environment,
     open: OpenBlobs,
     destination: Arc<Destination>,
@@ -125,7 +133,7 @@ impl DataClient {
         options: DataOptions,
     ) -> Self {
         let (destination, budget) = (Arc::new(destination), ReadBudget::new());
-        Self { inner: Arc::new(Inner { environment, open, destination, replicas, budget, options }) }
+        Self { inner: Arc::new(DataClientParts { environment, open, destination, replicas, budget, options }) }
     }
 
     /// Returns whether the node has the key for encrypted bodies.
@@ -155,7 +163,7 @@ impl DataClient {
         let environment = &self.inner.environment;
         let blob = BlobId::new(owner, environment.clock.unix_ms(), environment.random.next_u64());
         let blob = if key.is_some() { blob.encrypted() } else { blob };
-        let options = self.inner.options.beside(self.inner.open.writers());
+        let options = self.inner.options.beside(self.inner.open.writers(), self.inner.destination.data_shards_max());
         BlobWriter::new(self.inner.destination.clone(), self.inner.open.register(blob), options, key)
     }
 
@@ -200,18 +208,31 @@ fn content_blob(content: &Content) -> Option<BlobId> {
 mod tests {
     use super::*;
 
+    fn options(inline_bytes_max: u32, chunk_bytes: u32) -> DataOptions {
+        DataOptions { inline_bytes_max, chunk_bytes, shard_bytes_min: 64 << 10, code: Code::Auto, encryption: None }
+    }
+
     #[test]
     fn chunks_shrink_with_the_number_of_bodies() {
-        let options =
-            DataOptions { inline_bytes_max: 32 << 10, chunk_bytes: 4 << 20, shard_bytes_min: 1, encryption: None };
-        let sizes: Vec<u32> = [0, 3, 4, 7, 8, 15, 16, 31, 32, 63, 64, 10_000]
-            .map(|writers| options.beside(writers).chunk_bytes >> 10)
-            .into();
+        let chunk_bytes = |writers| options(32 << 10, 4 << 20).beside(writers, 0).chunk_bytes;
+        let sizes = [0, 3, 4, 7, 8, 15, 16, 31, 32, 63, 64, 10_000].map(|writers| chunk_bytes(writers) >> 10);
         assert_eq!(sizes, [4096, 4096, 2048, 2048, 1024, 1024, 512, 512, 256, 256, 256, 256]);
-        let held: u64 = (0..64).map(|writers| 3 * u64::from(options.beside(writers).chunk_bytes)).sum();
+        let held: u64 = (0..64).map(|writers| 3 * u64::from(chunk_bytes(writers))).sum();
         assert_eq!(held >> 20, 144);
-        let tiny =
-            DataOptions { inline_bytes_max: 300 << 10, chunk_bytes: 64 << 10, shard_bytes_min: 1, encryption: None };
-        assert_eq!(tiny.beside(100).chunk_bytes, 64 << 10);
+        assert_eq!(options(300 << 10, 64 << 10).beside(100, 0).chunk_bytes, 64 << 10);
+    }
+
+    #[test]
+    fn many_uploads_at_once_still_get_shards() {
+        for data_shards in Code::DATA_SHARDS {
+            let options = options(32 << 10, 4 << 20).beside(100, data_shards);
+            assert!(options.data_shards_max(options.chunk_bytes as usize) >= u64::from(data_shards));
+        }
+    }
+
+    #[test]
+    fn the_code_of_the_operator_limits_the_shards() {
+        let most = |code| DataOptions { code, ..options(0, 4 << 20) }.data_shards_max(4 << 20);
+        assert_eq!([Code::Auto, Code::Copies, Code::Shards(2)].map(most), [8, 0, 2]);
     }
 }

@@ -27,7 +27,8 @@ pub use cluster::{
     Cluster, ClusterNetwork, ClusterOptions, ClusterStatus, GroupWithoutQuorum, MembershipOptions, OpenMember, Serve,
 };
 pub use data::{
-    BlobWriter, ContentStream, DataClient, DataKey, EncryptionOptions, RepairOptions, ReplicationStatus, SweepStatus,
+    BlobWriter, Code, ContentStream, DataClient, DataKey, EncryptionOptions, RepairOptions, ReplicationStatus,
+    SweepStatus,
 };
 pub use error::{Error, ErrorKind, Result};
 pub use raft::{GroupStatus, LOG_DIRECTIVES, RaftOptions};

@@ -39,10 +39,10 @@ pub use token::RegionToken;
 /// Operations of a member that concern membership. Cheap to clone.
 #[derive(Clone)]
 pub struct Membership {
-    inner: Arc<Inner>,
+    inner: Arc<MembershipParts>,
 }
 
-struct Inner {
+struct MembershipParts {
     cluster: ClusterId,
     master_key: MasterKey,
     secret_box: SecretBox,
@@ -53,7 +53,7 @@ struct Inner {
 impl Membership {
     pub fn new(cluster: ClusterId, master_key: MasterKey, metadata: MetadataClient, environment: Environment) -> Self {
         let secret_box = SecretBox::new(&master_key.0);
-        Self { inner: Arc::new(Inner { cluster, master_key, secret_box, metadata, environment }) }
+        Self { inner: Arc::new(MembershipParts { cluster, master_key, secret_box, metadata, environment }) }
     }
 
     /// Opens the cluster's certificate authority. Every member can do this, because all have the master key.

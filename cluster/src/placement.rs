@@ -29,7 +29,7 @@ use crate::raft::{Group, GroupSet};
 
 pub use load::GroupLoad;
 pub use progress::{CopyProgress, GroupProgress, Progress};
-pub use safety::Safety;
+pub use safety::{Layout, Safety, SafetyOptions};
 pub use surveyor::Survey;
 pub use surveyor::{GroupReport, SplitPoint, Surveyor};
 pub use volumes::takes_new_blobs;

@@ -235,13 +235,16 @@ pub struct Status {
 pub struct Safety {
     pub disks_may_fail: u64,
     pub hosts_may_fail: u64,
-    /// Volumes that are being copied to other disks, and about how many bytes that is.
+    /// Volumes that are being copied to other disks, and about how many bytes and seconds are left.
     pub volumes_moving: u64,
     pub bytes_moving: u64,
+    pub seconds_left: u64,
     /// Volumes that cannot be read, because all of their disks are down.
     pub volumes_away: u64,
-    /// What users can still store.
+    /// The bytes that users can still store in large objects.
     pub room_bytes: u64,
+    /// How new large objects are stored, like `2 copies` or `3+2 shards`.
+    pub code: String,
 }
 
 /// One disk of the responding process, which is a node of its own.

@@ -23,7 +23,7 @@ pub async fn run(client: &AdminClient, json: bool) -> Result<()> {
         ("up", format!("{} s", status.uptime_seconds)),
         ("data", status.data_dir.clone()),
         ("free", free(&status)),
-        ("room", format!("{} more for users, in all copies", output::bytes(status.safety.room_bytes))),
+        ("room", format!("{} more for users, as {}", output::bytes(status.safety.room_bytes), status.safety.code)),
         ("safety", safety(&status)),
         ("groups", format!("{}, {led} led by this node", status.groups.len())),
         ("chunks", format!("{} in {} extents", status.chunks.chunks, status.chunks.extents)),
@@ -94,10 +94,8 @@ fn safety(status: &Status) -> String {
         text.push_str(&format!("; {} volumes cannot be read: all of their disks are down", safety.volumes_away));
     }
     if safety.volumes_moving > 0 {
-        text.push_str(&format!("; copying {}", output::bytes(safety.bytes_moving)));
-        if let Some(seconds) = safety.bytes_moving.checked_div(status.repair.bytes_per_second) {
-            text.push_str(&format!(", about {} left", progress::duration(seconds)));
-        }
+        let (bytes, time) = (output::bytes(safety.bytes_moving), progress::duration(safety.seconds_left));
+        text.push_str(&format!("; copying {bytes} to other disks, about {time} left"));
     }
     text
 }

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ipnet::IpNet;
+use onggi_cluster::Code;
 use onggi_cluster::membership::check_host_port;
 
 pub trait Setting: Sized {
@@ -87,6 +88,23 @@ impl Setting for NonZeroU32 {
 
     fn text(&self) -> String {
         self.to_string()
+    }
+}
+
+impl Setting for Code {
+    fn parse(text: &str) -> Result<Self, String> {
+        let text = text.replace(' ', "").to_ascii_lowercase();
+        let mut known = [Self::Auto, Self::Copies].into_iter().chain(Self::DATA_SHARDS.map(Self::Shards));
+        let expected = "expected `auto`, `copies`, or data and parity shards from `2+2` to `8+2`";
+        known.find(|code| code.text() == text).ok_or_else(|| expected.into())
+    }
+
+    fn text(&self) -> String {
+        match self {
+            Self::Auto => "auto".into(),
+            Self::Copies => "copies".into(),
+            Self::Shards(data) => format!("{data}+2"),
+        }
     }
 }
 

@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use onggi_cluster::Code;
+
 use crate::config::section::section;
 use crate::config::setting::ByteSize;
 
@@ -16,6 +18,9 @@ section! {
         inline_bytes_max: ByteSize = ByteSize::kib(32);
         /// Size of the chunks that larger objects and parts are split into.
         chunk_bytes: ByteSize = ByteSize::mib(4);
+        /// How new large objects are protected: `auto` (by the number of disks or machines), `copies`, or data and
+        /// parity shards from `2+2` to `8+2`, which need as many disks or machines. Set the same on all nodes.
+        code: Code = Code::Auto;
         /// Encrypts every new object and file. Without it, only those are encrypted whose request or bucket says so.
         encrypt: bool = false;
         /// Disk space that is kept free. If less is free, the disk takes no more objects; if less than half of it is
@@ -52,6 +57,9 @@ section! {
         }
         if !(ByteSize::kib(64)..=ByteSize::mib(64)).contains(&storage.chunk_bytes) {
             problems.push("`storage.chunk_bytes` must be between 64KiB and 64MiB".into());
+        }
+        if let Code::Shards(data) = storage.code && storage.chunk_bytes < ByteSize::kib(64 * u64::from(data)) {
+            problems.push("`storage.chunk_bytes` must be at least 64KiB for each data shard of `storage.code`".into());
         }
         if storage.extent_bytes_max < ByteSize(2 * storage.chunk_bytes.0) {
             problems.push("`storage.extent_bytes_max` must be at least twice `storage.chunk_bytes`".into());

@@ -67,6 +67,7 @@ pub fn cluster(config: &Config, identity: &NodeIdentity, data_key: Option<DataKe
         group_operations_max: config.cluster.group_operations_max.get().into(),
         inline_bytes_max: bytes(config.storage.inline_bytes_max),
         chunk_bytes: bytes(config.storage.chunk_bytes),
+        code: config.storage.code,
         sweep_grace: config.storage.sweep_grace,
         sweep_interval: config.storage.sweep_interval,
         gone_after: config.cluster.repair_after,

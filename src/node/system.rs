@@ -184,6 +184,7 @@ impl System for HostSystem {
             warnings: clock::warning(self.ahead_of_most_ms())
                 .into_iter()
                 .chain(waiting_shards(&cluster_safety))
+                .chain(unused_code(&cluster_safety))
                 .collect(),
             failures: self.failures(),
             data_dir: self.data_dir.display().to_string(),
@@ -285,17 +286,22 @@ fn waiting_shards(safety: &onggi_cluster::placement::Safety) -> Option<String> {
     Some(format!("large objects keep shards on disks that are lost or drained, until {needed} up"))
 }
 
+fn unused_code(safety: &onggi_cluster::placement::Safety) -> Option<String> {
+    let (data, used) = (safety.unused_data_shards?, safety.layout);
+    Some(format!("`storage.code` is {data}+2, but new objects get {used} until {} disks or machines are up", data + 2))
+}
+
 fn safety(safety: onggi_cluster::placement::Safety) -> Safety {
-    let onggi_cluster::placement::Safety {
-        disks_may_fail,
-        hosts_may_fail,
-        volumes_moving,
-        bytes_moving,
-        volumes_away,
-        room_bytes,
-        units_missing: _,
-    } = safety;
-    Safety { disks_may_fail, hosts_may_fail, volumes_moving, bytes_moving, volumes_away, room_bytes }
+    Safety {
+        disks_may_fail: safety.disks_may_fail,
+        hosts_may_fail: safety.hosts_may_fail,
+        volumes_moving: safety.volumes_moving,
+        bytes_moving: safety.bytes_moving,
+        seconds_left: safety.seconds_left,
+        volumes_away: safety.volumes_away,
+        room_bytes: safety.room_bytes,
+        code: safety.layout.to_string(),
+    }
 }
 
 fn sweep(clusters: &[ClusterStatus]) -> Sweep {

@@ -58,10 +58,10 @@ pub enum Durability {
 
 #[derive(Clone)]
 pub struct Rocks {
-    inner: Arc<Inner>,
+    inner: Arc<RocksState>,
 }
 
-struct Inner {
+struct RocksState {
     database: Database,
     poison: Poison,
 }
@@ -70,7 +70,7 @@ impl Rocks {
     pub fn open(path: &Path, options: &RocksOptions, poison: Poison) -> Result<Self> {
         wal_tail::cut_endless(path)?;
         let database = Database::open(path, options).map_err(|error| fault("open rocksdb", error))?;
-        Ok(Self { inner: Arc::new(Inner { database, poison }) })
+        Ok(Self { inner: Arc::new(RocksState { database, poison }) })
     }
 
     pub fn batch(&self) -> WriteBatch {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use onggi_storage_engine::format::Level;
 
-use crate::data::{EncryptionOptions, RepairOptions};
+use crate::data::{Code, EncryptionOptions, RepairOptions};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::NodeId;
 use crate::keepers::trees::TreeRetention;
@@ -39,6 +39,8 @@ pub struct ClusterOptions {
     /// Blobs are divided into shards only if these have at least this size, that of a block with one checksum. Smaller ones
     /// would need more operations of the disks than copies.
     pub shard_bytes_min: u64,
+    /// The node that leads the system group creates volumes for it, and each node chooses among them by its own.
+    pub code: Code,
     /// Proposals in progress on this node, for all groups together. Further ones are refused as `Overloaded`. Each
     /// holds its command, so 4,096 of 32 KiB take 128 MiB.
     pub proposals_in_flight_max: usize,
@@ -71,6 +73,7 @@ impl Default for ClusterOptions {
             inline_bytes_max: 32 * 1024,
             chunk_bytes: 4 * 1024 * 1024,
             shard_bytes_min: 64 * 1024,
+            code: Code::Auto,
             proposals_in_flight_max: 4096,
             sweep_grace: Duration::from_secs(60 * 60),
             sweep_interval: Duration::from_secs(6 * 60 * 60),

@@ -332,6 +332,7 @@ impl Starting {
                 inline_bytes_max: options.inline_bytes_max,
                 chunk_bytes: options.chunk_bytes,
                 shard_bytes_min: options.shard_bytes_min,
+                code: options.code,
                 encryption: options.encryption.clone().map(|options| Encryption { options, level: level.clone() }),
             },
             repair_interval: options.repair.pass_interval,

@@ -28,10 +28,10 @@ const READS_MAX: usize = 64;
 /// Cheap to clone.
 #[derive(Clone)]
 pub struct Inbound {
-    inner: Arc<Inner>,
+    inner: Arc<InboundParts>,
 }
 
-struct Inner {
+struct InboundParts {
     chunks: ChunkStore,
     metadata: MetadataStore,
     received: ReceivedBlobs,
@@ -50,7 +50,7 @@ impl Inbound {
         counters: Arc<Counters>,
     ) -> Self {
         let (appends, reads) = (Semaphore::new(APPENDS_MAX), Semaphore::new(READS_MAX));
-        Self { inner: Arc::new(Inner { chunks, metadata, received, repairs, counters, appends, reads }) }
+        Self { inner: Arc::new(InboundParts { chunks, metadata, received, repairs, counters, appends, reads }) }
     }
 
     pub fn handlers(&self, handlers: Handlers) -> Handlers {
@@ -68,19 +68,19 @@ impl Inbound {
 
     fn serve_in_pieces(
         &self,
-        work: fn(Arc<Inner>, Way, Payload) -> BoxFuture<'static, Result<Payload>>,
+        work: fn(Arc<InboundParts>, Way, Payload) -> BoxFuture<'static, Result<Payload>>,
     ) -> impl Handler {
         let inner = self.inner.clone();
         InPieces(move |way: Way, request: Payload| work(inner.clone(), way, request))
     }
 
-    fn serve(&self, work: fn(Arc<Inner>, Bytes) -> BoxFuture<'static, Result<Payload>>) -> impl Handler {
+    fn serve(&self, work: fn(Arc<InboundParts>, Bytes) -> BoxFuture<'static, Result<Payload>>) -> impl Handler {
         let inner = self.inner.clone();
         move |_from: Caller, request: Bytes| work(inner.clone(), request)
     }
 }
 
-impl Inner {
+impl InboundParts {
     /// Idempotent: a chunk that is here with its full length is not written again.
     async fn append(self: Arc<Self>, way: Way, request: Payload) -> Result<Payload> {
         let Ok(_permit) = self.appends.try_acquire() else {

@@ -135,6 +135,7 @@ impl DataNode {
             repairer: repairer.clone(),
             names: names.clone(),
             open: open.clone(),
+            rooms: rooms.clone(),
             interval: repair_interval,
             take_seat,
         });

@@ -26,10 +26,10 @@ const COMMIT_TIME_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub struct OpenBlobs {
-    inner: Arc<Inner>,
+    inner: Arc<OpenBlobsState>,
 }
 
-struct Inner {
+struct OpenBlobsState {
     clock: Arc<dyn Clock>,
     grace: Duration,
     protected: Mutex<HashMap<BlobId, Protection>>,
@@ -60,7 +60,7 @@ enum Role {
 impl OpenBlobs {
     pub fn new(clock: Arc<dyn Clock>, grace: Duration) -> Self {
         let (protected, writers) = (Mutex::default(), AtomicUsize::new(0));
-        Self { inner: Arc::new(Inner { clock, grace, protected, writers }) }
+        Self { inner: Arc::new(OpenBlobsState { clock, grace, protected, writers }) }
     }
 
     pub fn register(&self, blob: BlobId) -> OpenBlob {

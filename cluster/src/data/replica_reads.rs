@@ -36,10 +36,10 @@ const HEDGES_MAX: usize = 32;
 /// Cheap to clone.
 #[derive(Clone)]
 pub struct ReplicaReads {
-    inner: Arc<Inner>,
+    inner: Arc<Sources>,
 }
 
-struct Inner {
+struct Sources {
     node: NodeId,
     chunks: ChunkStore,
     metadata: MetadataStore,
@@ -64,7 +64,7 @@ impl ReplicaReads {
     pub fn new(options: ReplicaReadsOptions) -> Self {
         let ReplicaReadsOptions { node, chunks, metadata, remote, replicas, repairs, counters } = options;
         let hedges = Semaphore::new(HEDGES_MAX);
-        Self { inner: Arc::new(Inner { node, chunks, metadata, remote, replicas, repairs, counters, hedges }) }
+        Self { inner: Arc::new(Sources { node, chunks, metadata, remote, replicas, repairs, counters, hedges }) }
     }
 
     /// Returns verified bytes of a chunk that has `chunk_bytes` in total. A local copy that turns out to be damaged or
@@ -112,7 +112,7 @@ impl ReplicaReads {
     }
 }
 
-impl Inner {
+impl Sources {
     /// Asks this node first, then the others by how soon they are likely to answer.
     fn attempts<T>(&self, set: &ReplicaSet, work: impl Fn(NodeId) -> BoxFuture<'static, Result<T>>) -> Vec<Attempt<T>> {
         let here = set.contains(self.node).then_some(self.node);

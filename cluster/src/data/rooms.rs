@@ -11,12 +11,12 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, join_all, ready};
 use onggi_storage_engine::chunk_store::ChunkStore;
 use onggi_storage_engine::disk::Health;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio_util::sync::CancellationToken;
 
-use crate::data::replica_map::ReplicaMapWatch;
+use crate::data::replica_map::{Holder, ReplicaMapWatch, ReplicaSet};
 use crate::error::Result;
-use crate::id::NodeId;
+use crate::id::{NodeId, VolumeId};
 use crate::metadata::field::{Field, Record};
 use crate::peer::{Caller, Handler, Method, Payload, Peers};
 
@@ -27,7 +27,7 @@ const CALL_LIMIT: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
 #[record("room of a disk")]
 pub struct Room {
-    /// What objects can use of the free space.
+    /// The part of the free space that objects can use.
     pub free_bytes: u64,
     /// Size of the chunks on the disk, with those that are freed and not reclaimed yet.
     pub used_bytes: u64,
@@ -35,6 +35,8 @@ pub struct Room {
     pub total_bytes: u64,
     /// Whether the disk works and has room for objects.
     pub takes_objects: bool,
+    /// The part of `used_bytes` that was fetched for seats which the disk does not have yet.
+    pub arrived_bytes: u64,
 }
 
 /// Cheap to clone; all clones share their state.
@@ -48,11 +50,27 @@ pub struct Rooms {
     others: Arc<RwLock<BTreeMap<NodeId, Room>>>,
     /// Of this node. Counting them takes a look at each extent, too long for each upload.
     used_bytes: Arc<AtomicU64>,
+    arrived: Arc<Mutex<BTreeMap<VolumeId, u64>>>,
+    arrived_bytes: Arc<AtomicU64>,
 }
 
 impl Rooms {
     pub fn new(node: NodeId, disk: Arc<Health>, chunks: ChunkStore, peers: Peers, replicas: ReplicaMapWatch) -> Self {
-        Self { node, disk, chunks, peers, replicas, others: Arc::default(), used_bytes: Arc::default() }
+        let (others, used_bytes, arrived, arrived_bytes) = Default::default();
+        Self { node, disk, chunks, peers, replicas, others, used_bytes, arrived, arrived_bytes }
+    }
+
+    /// Counts bytes that this node has fetched for a volume, until it has its seat there.
+    pub(super) fn count_arrived(&self, volume: VolumeId, bytes: u64) {
+        *self.arrived.lock().entry(volume).or_default() += bytes;
+    }
+
+    fn sum_arrived(&self) -> u64 {
+        let map = self.replicas.borrow().clone();
+        let is_new = |set: Arc<ReplicaSet>| set.learners().any(|learner| learner.node == self.node);
+        let mut arrived = self.arrived.lock();
+        arrived.retain(|volume, _| map.set_of(Holder::Volume(*volume)).is_ok_and(is_new));
+        arrived.values().sum()
     }
 
     /// Returns the last known room, or `None` for a node that did not answer yet.
@@ -79,12 +97,14 @@ impl Rooms {
         let status = self.disk.status();
         let used_bytes = self.used_bytes.load(Ordering::Relaxed);
         let (free_bytes, total_bytes) = (status.room_bytes, status.total_bytes);
-        Room { free_bytes, used_bytes, total_bytes, takes_objects: status.takes_objects }
+        let arrived_bytes = self.arrived_bytes.load(Ordering::Relaxed);
+        Room { free_bytes, used_bytes, total_bytes, takes_objects: status.takes_objects, arrived_bytes }
     }
 
     async fn ask_all(&self) {
         let stored = self.chunks.status();
         self.used_bytes.store(stored.live_bytes + stored.dead_bytes, Ordering::Relaxed);
+        self.arrived_bytes.store(self.sum_arrived(), Ordering::Relaxed);
         let nodes = self.replicas.borrow().nodes().to_vec();
         self.disk.set_has_others(nodes.iter().any(|node| *node != self.node));
         let up = nodes.into_iter().filter(|node| *node != self.node && self.peers.is_up(*node));
@@ -111,8 +131,8 @@ mod tests {
 
     #[test]
     fn bytes_of_version_1() {
-        let room = Room { free_bytes: 300, used_bytes: 5, total_bytes: 400, takes_objects: true };
-        assert_eq!(room.to_bytes().as_ref(), [1, 0xAC, 2, 5, 0x90, 3, 1]);
+        let room = Room { free_bytes: 300, used_bytes: 5, total_bytes: 400, takes_objects: true, arrived_bytes: 4 };
+        assert_eq!(room.to_bytes().as_ref(), [1, 0xAC, 2, 5, 0x90, 3, 1, 4]);
         assert_eq!(Room::from_bytes(&room.to_bytes()).expect("reads"), room);
     }
 }

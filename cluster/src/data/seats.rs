@@ -21,6 +21,7 @@ use crate::data::names::BlobNames;
 use crate::data::open_blobs::OpenBlobs;
 use crate::data::repair::{FETCHES_MAX, Repairer};
 use crate::data::replica_map::{ReplicaMap, ReplicaMapWatch, ReplicaSet};
+use crate::data::rooms::Rooms;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, NodeId, VolumeId};
 use crate::metadata::field::{Field, Record};
@@ -50,6 +51,7 @@ pub struct SeatsParts {
     pub repairer: Repairer,
     pub names: BlobNames,
     pub open: OpenBlobs,
+    pub rooms: Rooms,
     /// Time between two comparisons.
     pub interval: Duration,
     pub take_seat: TakeSeat,
@@ -227,7 +229,11 @@ impl Seats {
                 return Some(blob);
             }
             match self.parts.repairer.bring_chunks(blob, &chunks).await {
-                Ok(()) => None,
+                Ok(()) => {
+                    let bytes = chunks.iter().map(|(_, bytes)| u64::from(*bytes)).sum();
+                    map.volume_of(blob).inspect(|volume| self.parts.rooms.count_arrived(*volume, bytes));
+                    None
+                }
                 Err(error) => {
                     tracing::debug!(?blob, %error, "cannot fetch a blob of a volume yet");
                     Some(blob)

@@ -149,6 +149,7 @@ impl TestNodes {
                 inline_bytes_max: 1024,
                 chunk_bytes: CHUNK_BYTES,
                 shard_bytes_min: 1024,
+                code: crate::data::Code::Auto,
                 encryption: None,
             },
             repair_interval: Duration::from_secs(3600),

@@ -141,7 +141,13 @@ mod tests {
 
     fn look(node: NodeId) -> (bool, Option<Room>) {
         let free = DISKS[node.0 as usize - 1];
-        let room = Room { free_bytes: free.max(0) as u64, used_bytes: 0, total_bytes: 100, takes_objects: free > 0 };
+        let room = Room {
+            free_bytes: free.max(0) as u64,
+            used_bytes: 0,
+            total_bytes: 100,
+            takes_objects: free > 0,
+            arrived_bytes: 0,
+        };
         (free >= 0, Some(room))
     }
 
@@ -212,7 +218,16 @@ mod tests {
         let chosen = |group: [u64; 2], disks: [(u64, u64); 5]| {
             let look = |node: NodeId| {
                 let (free_bytes, total_bytes) = disks.get(node.0 as usize - 1).copied().unwrap_or((99, 99));
-                (node.0 < 6, Some(Room { free_bytes, used_bytes: 0, total_bytes, takes_objects: free_bytes > 0 }))
+                (
+                    node.0 < 6,
+                    Some(Room {
+                        free_bytes,
+                        used_bytes: 0,
+                        total_bytes,
+                        takes_objects: free_bytes > 0,
+                        arrived_bytes: 0,
+                    }),
+                )
             };
             let set = ReplicaSet {
                 holder: Holder::Group(crate::id::GroupId(1)),

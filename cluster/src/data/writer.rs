@@ -86,7 +86,7 @@ impl BlobWriter {
         if !self.may_stay_inline() && self.way.is_none() {
             // A body that cannot be stored is refused at its first bytes. Where there are volumes with shards, the place
             // also depends on how long it is.
-            match self.destination.has_shards() {
+            match self.destination.data_shards_max() > 0 {
                 true => self.destination.check_room(self.blob.id().owner())?,
                 false => drop(self.begin(0)?),
             }
@@ -149,7 +149,7 @@ impl BlobWriter {
     /// volume. `first`: size of the first chunk.
     fn begin(&mut self, first: usize) -> Result<&mut Way> {
         if self.way.is_none() {
-            let (blob, set) = self.destination.place(self.blob.id(), first as u64 / self.options.shard_bytes_min)?;
+            let (blob, set) = self.destination.place(self.blob.id(), self.options.data_shards_max(first))?;
             self.open_way(blob, set)?;
         }
         self.way.as_mut().ok_or_else(|| Error::new(ErrorKind::Internal, "the body has no destination"))
@@ -251,8 +251,9 @@ impl Destination {
         Self { node, chunks, remote, replicas, rooms, random, blobs, repairs, counters, background }
     }
 
-    pub fn has_shards(&self) -> bool {
-        self.replicas.borrow().new_volumes().keys().any(|data_shards| *data_shards > 0)
+    /// Of the volumes that take new blobs. 0: they all have copies.
+    pub fn data_shards_max(&self) -> u8 {
+        self.replicas.borrow().new_volumes().keys().last().copied().unwrap_or(0)
     }
 
     /// Chooses where a new blob goes. Its ID changes if that is a volume. It is divided into at most `shards_max` shards.

@@ -34,6 +34,7 @@ pub use gone_nodes::GoneNodes;
 pub use residents::LocalGroups;
 pub use splitter::AutoSplit;
 pub use splitter::Splitter;
+pub use volume_director::VolumeDirector;
 
 /// Interval for reading the system group while it changes all the time.
 const PAUSE: Duration = Duration::from_millis(50);

@@ -1,14 +1,16 @@
 //! Says how many disks and hosts may fail at this moment, what is being copied, and how much more users can store. Pure.
 //! Does not own: who is up, and how much room a disk has (arguments).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use crate::client::placement::Placement;
-use crate::data::Room;
+use crate::data::{Code, Room};
 use crate::id::{HostId, NodeId};
-use crate::metadata::membership::NodeState;
 use crate::metadata::membership::groups::majority;
-use crate::metadata::volume::{VolumeRecord, units_missing};
+use crate::metadata::membership::{HOSTS_MIN, NodeState};
+use crate::metadata::volume::{Holds, VolumeRecord, units_missing};
+use crate::placement::takes_new_blobs;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Safety {
@@ -16,19 +18,54 @@ pub struct Safety {
     pub disks_may_fail: u64,
     /// The same for hosts.
     pub hosts_may_fail: u64,
-    /// Volumes that are being copied to other disks, and about how many bytes that is.
+    /// Volumes that are being copied to other disks, and about how many bytes are left.
     pub volumes_moving: u64,
     pub bytes_moving: u64,
+    /// About how long the disk with the most to fetch needs, at the full rate of repairs.
+    pub seconds_left: u64,
     /// How many more disks or hosts must be up, so that shards can leave those that are lost or being emptied.
     pub units_missing: u64,
     /// Volumes of which no disk is up. Their data cannot be read.
     pub volumes_away: u64,
-    /// What users can still store, in about as many copies as their data has.
+    /// The bytes that users can still store in large bodies.
     pub room_bytes: u64,
+    /// How these bodies are stored.
+    pub layout: Layout,
+    /// Of the operator's code, if bodies do not get it at the moment.
+    pub unused_data_shards: Option<u8>,
+}
+
+/// `data` of `width` seats have the bytes themselves, the others copies or parity.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Layout {
+    pub data: u64,
+    pub width: u64,
+}
+
+impl fmt::Display for Layout {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.data, self.width) {
+            (0 | 1, 1) => f.write_str("1 copy"),
+            (0 | 1, copies) => write!(f, "{copies} copies"),
+            (data, width) => write!(f, "{data}+{} shards", width - data),
+        }
+    }
+}
+
+/// The settings of this node that the estimates depend on.
+#[derive(Clone, Copy, Debug)]
+pub struct SafetyOptions {
+    pub code: Code,
+    pub repair_bytes_per_second: u64,
 }
 
 impl Safety {
-    pub fn of(placement: &Placement, is_up: impl Fn(NodeId) -> bool, room: impl Fn(NodeId) -> Option<Room>) -> Self {
+    pub fn of(
+        placement: &Placement,
+        options: SafetyOptions,
+        is_up: impl Fn(NodeId) -> bool,
+        room: impl Fn(NodeId) -> Option<Room>,
+    ) -> Self {
         let host_of = |node: &NodeId| placement.nodes.get(node).map_or(HostId::begun_by(*node), |record| record.host);
         let up = |nodes: &[NodeId]| nodes.iter().copied().filter(|node| is_up(*node)).collect::<Vec<NodeId>>();
         // One copy of a volume is enough to read it, and a group needs a majority of its voters. Of two voters, which are
@@ -42,23 +79,29 @@ impl Safety {
             disks = disks.min(spare(&up, needed, |node| *node));
             hosts = hosts.min(spare(&up, needed, host_of));
         }
-        let members = placement.nodes.values().filter(|record| record.state == NodeState::Active);
-        let rooms: Vec<Room> = members.filter(|record| is_up(record.node)).filter_map(|node| room(node.node)).collect();
-        let whole = placement.volumes.values().filter(|volume| volume.data_shards == 0);
-        let copies = whole.map(|volume| volume.target.len()).max().unwrap_or(1) as u64;
-        let seats: u64 = placement.volumes.values().map(|volume| volume.seats.len() as u64).sum();
-        let used: u64 = rooms.iter().map(|room| room.used_bytes).sum();
-        let moving: u64 = placement.volumes.values().map(|volume| volume.newcomers().count() as u64).sum();
+        let rooms = placement.nodes.keys().filter(|node| is_up(**node)).filter_map(|node| Some((*node, room(*node)?)));
+        let rooms: BTreeMap<NodeId, Room> = rooms.collect();
+        let to_fetch = bytes_to_fetch(placement, &rooms);
+        let (layout, room_bytes) = room_for_users(placement, options.code, &is_up, &rooms);
         let is_away = |volume: &&VolumeRecord| up(&volume.seats).len() < usize::from(volume.data_shards).max(1);
         let volumes_away = placement.volumes.values().filter(is_away).count() as u64;
         Self {
             disks_may_fail: if disks == u64::MAX { 0 } else { disks },
             hosts_may_fail: if hosts == u64::MAX { 0 } else { hosts },
             volumes_moving: placement.volumes.values().filter(|volume| !volume.is_settled()).count() as u64,
-            bytes_moving: used / seats.max(1) * moving,
+            bytes_moving: to_fetch.iter().sum(),
+            seconds_left: to_fetch
+                .iter()
+                .max()
+                .map_or(0, |bytes| bytes.div_ceil(options.repair_bytes_per_second.max(1))),
             units_missing: units_missing(placement.nodes.values(), placement.volumes.values(), &is_up),
             volumes_away,
-            room_bytes: room_in_copies(&rooms, copies),
+            room_bytes,
+            layout,
+            unused_data_shards: match options.code {
+                Code::Shards(data) if layout.data != u64::from(data) => Some(data),
+                _ => None,
+            },
         }
     }
 }
@@ -78,17 +121,56 @@ fn spare<Unit: Ord>(up: &[NodeId], needed: usize, unit_of: impl Fn(&NodeId) -> U
     largest_first.into_iter().take_while(is_spare).count() as u64
 }
 
-/// Each byte needs room on `copies` disks, so what one disk has beyond the others cannot all be used.
-fn room_in_copies(rooms: &[Room], copies: u64) -> u64 {
-    let mut free: Vec<u64> = rooms.iter().filter(|room| room.takes_objects).map(|room| room.free_bytes).collect();
-    free.sort_unstable();
-    let all: u64 = free.iter().sum();
-    let without_largest: u64 = free.iter().rev().skip(copies.saturating_sub(1) as usize).sum();
-    if (free.len() as u64) < copies {
-        free.iter().copied().min().unwrap_or(0)
-    } else {
-        (all / copies.max(1)).min(without_largest)
+/// Returns what each disk that is getting seats has left to fetch. All seats count as equally large.
+fn bytes_to_fetch(placement: &Placement, rooms: &BTreeMap<NodeId, Room>) -> Vec<u64> {
+    let volumes = || placement.volumes.values();
+    let seats = volumes().flat_map(|volume| &volume.seats).filter(|node| rooms.contains_key(node)).count() as u64;
+    let seated: u64 = rooms.values().map(|room| room.used_bytes.saturating_sub(room.arrived_bytes)).sum();
+    let mut left: BTreeMap<NodeId, u64> = BTreeMap::new();
+    volumes()
+        .flat_map(VolumeRecord::newcomers)
+        .for_each(|node| *left.entry(node).or_default() += seated / seats.max(1));
+    let arrived = |node: &NodeId| rooms.get(node).map_or(0, |room| room.arrived_bytes);
+    left.iter().map(|(node, bytes)| bytes.saturating_sub(arrived(node))).collect()
+}
+
+/// Returns how a large body is stored at the moment (`volume_choice`), and how many bytes of such bodies fit.
+fn room_for_users(
+    placement: &Placement,
+    code: Code,
+    is_up: impl Fn(NodeId) -> bool,
+    rooms: &BTreeMap<NodeId, Room>,
+) -> (Layout, u64) {
+    let takes_blobs = takes_new_blobs(placement);
+    let open = || placement.volumes.values().filter(|volume| volume.holds == Holds::New && takes_blobs(volume));
+    let layout = |volume: &VolumeRecord| {
+        let up = volume.seats.iter().filter(|node| is_up(**node)).count();
+        let needed =
+            if volume.data_shards > 0 { usize::from(volume.data_shards) + 1 } else { majority(volume.seats.len()) };
+        let is_chosen = up >= needed && volume.data_shards <= code.data_shards_max().into();
+        is_chosen.then_some(Layout { data: volume.data_shards.max(1).into(), width: up as u64 })
+    };
+    // Before there are volumes, the bytes lie with the groups.
+    let voters = placement.groups.values().map(|group| group.voters.len() as u64).min().unwrap_or(1);
+    let layout = open().filter_map(layout).max().unwrap_or(Layout { data: 1, width: voters });
+    let seated: BTreeSet<NodeId> = open().flat_map(|volume| volume.target.iter().copied()).collect();
+    let members = || placement.nodes.values().filter(|record| record.state != NodeState::Removed);
+    let by_host = members().map(|record| record.host).collect::<BTreeSet<HostId>>().len() >= HOSTS_MIN;
+    let mut free: BTreeMap<u64, u64> = BTreeMap::new();
+    for record in members().filter(|record| record.state == NodeState::Active) {
+        let is_used = seated.is_empty() || seated.contains(&record.node);
+        let room = rooms.get(&record.node).filter(|room| room.takes_objects && is_used);
+        *free.entry(if by_host { record.host.0 } else { record.node.0 }).or_default() +=
+            room.map_or(0, |room| room.free_bytes);
     }
+    (layout, layout.data * room_of_each_seat(free.into_values().collect(), layout.width))
+}
+
+/// Each byte needs room on `width` disks or hosts, so what one of them has beyond the others cannot all be used.
+fn room_of_each_seat(mut free: Vec<u64>, width: u64) -> u64 {
+    free.sort_unstable_by(|one, other| other.cmp(one));
+    let without = |largest: u64| free.iter().skip(largest as usize).sum::<u64>() / (width - largest);
+    (0..width).map(without).min().unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -99,8 +181,10 @@ mod tests {
     use crate::metadata::membership::{GroupRecord, NodeRecord};
     use crate::metadata::volume::Holds;
 
-    /// Returns four disks, of which `down` are down. With `hosts`, the first two are on one host and the others on another.
-    fn safety(volumes: &[&[u64]], voters: &[u64], down: &[u64]) -> Safety {
+    const OPTIONS: SafetyOptions = SafetyOptions { code: Code::Auto, repair_bytes_per_second: 10 };
+
+    /// Returns four disks. The first two are on one host, and the others on hosts of their own.
+    fn placement(volumes: &[&[u64]], voters: &[u64]) -> Placement {
         let nodes = |numbers: &[u64]| numbers.iter().copied().map(NodeId).collect::<Vec<_>>();
         let mut placement = Placement::alone(PartitionMap::even(1), NodeId(1));
         placement.groups = [(GroupId(1), GroupRecord::settled(GroupId(1), nodes(voters)))].into();
@@ -127,9 +211,15 @@ mod tests {
             };
             placement.nodes.insert(NodeId(node), record);
         }
-        let room =
-            |node: NodeId| Some(Room { free_bytes: 10 * node.0, used_bytes: 0, total_bytes: 100, takes_objects: true });
-        Safety::of(&placement, |node| !down.contains(&node.0), room)
+        placement
+    }
+
+    fn room(free_bytes: u64, used_bytes: u64, arrived_bytes: u64) -> Option<Room> {
+        Some(Room { free_bytes, used_bytes, total_bytes: 1000, takes_objects: true, arrived_bytes })
+    }
+
+    fn safety(volumes: &[&[u64]], voters: &[u64], down: &[u64]) -> Safety {
+        Safety::of(&placement(volumes, voters), OPTIONS, |node| !down.contains(&node.0), |_| room(10, 0, 0))
     }
 
     #[test]
@@ -158,12 +248,45 @@ mod tests {
     }
 
     #[test]
-    fn room_is_counted_in_copies() {
-        let room = |free: &[u64], copies| {
-            let room = |free: &u64| Room { free_bytes: *free, used_bytes: 0, total_bytes: 100, takes_objects: true };
-            room_in_copies(&free.iter().map(room).collect::<Vec<_>>(), copies)
-        };
+    fn a_disk_that_is_larger_than_the_others_cannot_be_filled() {
+        let room = |free: &[u64], width| room_of_each_seat(free.to_vec(), width);
         assert_eq!((room(&[10, 10, 10, 10], 2), room(&[10, 10, 100], 2), room(&[10, 20], 1)), (20, 20, 30));
-        assert_eq!((room(&[10, 10, 10], 3), room(&[], 2)), (10, 0));
+        assert_eq!((room(&[10, 10, 10], 3), room(&[10, 10, 10, 100], 3), room(&[10], 2), room(&[], 2)), (10, 15, 0, 0));
+    }
+
+    #[test]
+    fn room_is_counted_in_the_code_of_large_bodies() {
+        let mut placement = placement(&[&[1, 2], &[3, 4], &[1, 2, 3, 4]], &[1, 2, 3]);
+        placement.nodes.values_mut().for_each(|record| record.host = HostId(1));
+        placement.volumes.get_mut(&VolumeId(3)).unwrap().data_shards = 2;
+        let of = |code, down: &[u64]| {
+            let is_up = |node: NodeId| !down.contains(&node.0);
+            let safety = Safety::of(&placement, SafetyOptions { code, ..OPTIONS }, is_up, |_| room(90, 0, 0));
+            (safety.layout.data, safety.layout.width, safety.room_bytes)
+        };
+        assert_eq!(of(Code::Auto, &[]), (2, 4, 180));
+        assert_eq!(of(Code::Auto, &[4]), (2, 3, 180), "three shards are enough for a write");
+        assert_eq!(of(Code::Copies, &[4]), (1, 2, 135));
+    }
+
+    #[test]
+    fn the_disks_of_a_host_are_one_place_and_a_disk_without_seats_is_none() {
+        let of = |volumes: &[&[u64]]| safety(volumes, &[1, 3, 4], &[]).room_bytes;
+        assert_eq!((of(&[&[1, 3, 4], &[2, 3, 4]]), of(&[&[1, 3], &[2, 4]]), of(&[&[1, 3]])), (10, 20, 10));
+    }
+
+    #[test]
+    fn a_rebuild_takes_as_long_as_its_busiest_disk() {
+        // Disk 4 is lost. Each seat has 100 bytes; disk 1 gets two more seats, and disk 2 one.
+        let mut placement = placement(&[&[1, 4], &[2, 4], &[3, 4]], &[1, 2, 3]);
+        for (volume, newcomer) in placement.volumes.values_mut().zip([2, 1, 1]) {
+            volume.target[1] = NodeId(newcomer);
+        }
+        let left = |arrived: [u64; 3]| {
+            let room = |node: NodeId| arrived.get(node.0 as usize - 1).and_then(|bytes| room(0, 100 + bytes, *bytes));
+            let safety = Safety::of(&placement, OPTIONS, |node| node.0 < 4, room);
+            (safety.bytes_moving, safety.seconds_left)
+        };
+        assert_eq!([left([0; 3]), left([150, 20, 0]), left([250, 100, 0])], [(300, 20), (130, 8), (0, 0)]);
     }
 }

@@ -10,7 +10,7 @@ mod balance;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::client::placement::Placement;
-use crate::data::Room;
+use crate::data::{Code, Room};
 use crate::id::{GroupId, HostId, NodeId, VolumeId};
 use crate::metadata::membership::HOSTS_MIN;
 use crate::metadata::membership::groups::majority;
@@ -96,8 +96,8 @@ pub fn home<'a>(nodes: &[NodeView], groups: impl Iterator<Item = &'a [NodeId]>) 
     held.into_iter().max_by_key(|(host, held)| (*held, std::cmp::Reverse(*host))).map(|(host, _)| host)
 }
 
-/// Returns what to change. `home` is the host that has the groups.
-pub fn steps(disks: &[DiskView], home: HostId, volumes: &[VolumeRecord]) -> Vec<VolumeStep> {
+/// Returns the changes that are due. `home` is the host that has the groups.
+pub fn steps(disks: &[DiskView], home: HostId, volumes: &[VolumeRecord], code: Code) -> Vec<VolumeStep> {
     let mut all = Disks::new(disks, home, volumes, |_| true);
     let (mut steps, mut new) = (Vec::new(), BTreeMap::<u16, usize>::new());
     for volume in volumes {
@@ -113,7 +113,7 @@ pub fn steps(disks: &[DiskView], home: HostId, volumes: &[VolumeRecord]) -> Vec<
     // New data does not wait for a disk that may be lost.
     let mut present = Disks::new(disks, home, volumes, |disk| !disk.is_away);
     let first = volumes.last().map_or(1, |last| last.volume.0 + 1);
-    for data_shards in all.data_shards().into_iter().chain([0]) {
+    for data_shards in all.data_shards(code).into_iter().chain([0]) {
         let width = if data_shards == 0 { present.copies } else { usize::from(data_shards) + PARITY_SHARDS };
         let wanted = (SEATS_PER_DISK * present.usable.len()).div_ceil(width);
         let missing = (first..).take(wanted.saturating_sub(new.get(&data_shards).copied().unwrap_or(0)));
@@ -167,12 +167,19 @@ impl<'a> Disks<'a> {
     }
 
     /// Returns the number of data shards of large blobs, if there are enough units. Those that are down count, too.
-    fn data_shards(&self) -> Option<u16> {
+    fn data_shards(&self, code: Code) -> Option<u16> {
         let members = self.known.values().filter(|disk| disk.node.state != NodeState::Removed);
         let home = self.usable.first().map(|disk| disk.node.host);
         let units = members.filter(|disk| self.by_host || Some(disk.node.host) == home);
         let units: BTreeSet<Unit> = units.map(|disk| unit(&disk.node, self.by_host)).collect();
-        DATA_SHARDS.into_iter().find(|(least, _)| units.len() >= *least).map(|(_, data_shards)| data_shards)
+        match code {
+            Code::Copies => None,
+            Code::Shards(data) if units.len() >= usize::from(data) + PARITY_SHARDS => Some(data.into()),
+            // Too few units for the operator's code get what they would get without it.
+            Code::Auto | Code::Shards(_) => {
+                DATA_SHARDS.into_iter().find(|(least, _)| units.len() >= *least).map(|(_, data_shards)| data_shards)
+            }
+        }
     }
 
     /// Returns whether a volume takes new blobs, or will when it is where it should be.
@@ -202,7 +209,7 @@ impl<'a> Disks<'a> {
         }
         let mut target = volume.target.clone();
         let seat = if self.usable_units < target.len() { Seat::Crowded } else { Seat::Needed };
-        // What is being copied goes elsewhere before a copy that is complete.
+        // A shard that is being copied goes elsewhere before one that is complete.
         let mut numbers: Vec<usize> = (0..target.len()).collect();
         numbers.sort_by_key(|number| volume.seats.get(*number) == target.get(*number));
         for number in numbers {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use rocksdb::{Error, ReadTier};
 
-use super::{ColumnFamily, Direction, Inner, KeyRange, Rocks, RocksOptions, RocksStatus, database};
+use super::{ColumnFamily, Direction, KeyRange, Rocks, RocksOptions, RocksState, RocksStatus, database};
 use crate::disk::Poison;
 use crate::rocks::simulated::memory::{Change, Entries, Families};
 
@@ -41,7 +41,7 @@ enum Kind<'a> {
 impl Rocks {
     /// Without files and threads.
     pub fn in_memory(database: MemoryDatabase, poison: Poison) -> Self {
-        Self { inner: Arc::new(Inner { database: Database::Memory(database), poison }) }
+        Self { inner: Arc::new(RocksState { database: Database::Memory(database), poison }) }
     }
 
     /// Returns how long a sync of the log takes in simulated time. `None` for RocksDB, where a sync takes as long as it

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::client::{MetadataClient, Route, bucket_steps};
 use crate::cluster::options::ClusterOptions;
 use crate::cluster::start::{Starting, follow_replicas, replica_map};
-use crate::cluster::{Cluster, Inner};
+use crate::cluster::{Cluster, ClusterParts};
 use crate::data::{Backfills, GroupState, GroupStates};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, NodeId, VolumeId};
@@ -21,8 +21,10 @@ use crate::membership::LevelReport;
 use crate::metadata::view::MetadataView;
 use crate::metadata::volume::VolumeRecord;
 use crate::metadata::{membership, volume};
-use crate::placement::mover::{AutoSplit, Director, GroupMover, HasBytes, LocalGroups, PlacementUpdater, Splitter};
-use crate::placement::{Parts, Surveyor};
+use crate::placement::mover::{
+    AutoSplit, Director, GroupMover, HasBytes, LocalGroups, PlacementUpdater, Splitter, VolumeDirector,
+};
+use crate::placement::{Parts, SafetyOptions, Surveyor};
 use crate::raft::GroupSet;
 use crate::store_view::StoreView;
 
@@ -30,7 +32,7 @@ impl Starting {
     /// Returns the handle for the rest of the program, which works before the node can serve requests.
     pub fn cluster(&self) -> Cluster {
         let Parts { node, groups, placement, metadata, peers } = self.parts.clone();
-        let inner = Inner {
+        let inner = ClusterParts {
             node,
             peers,
             addresses: self.addresses.clone(),
@@ -44,6 +46,10 @@ impl Starting {
             engine: self.engine.clone(),
             repair_is_held: Arc::default(),
             gone: self.gone.clone(),
+            safety: SafetyOptions {
+                code: self.options.code,
+                repair_bytes_per_second: self.options.repair.bytes_per_second,
+            },
             tasks: Tasks::default(),
         };
         Cluster { inner: Arc::new(inner) }
@@ -52,7 +58,7 @@ impl Starting {
     pub fn run(self, cluster: &Cluster, residents: LocalGroups) {
         let Self { options, level, addresses, parts, publisher, data, replicas, surveyor, gone, membership, .. } = self;
         let Parts { node, groups, placement, metadata, .. } = parts.clone();
-        let Inner { tasks, lifecycle, repair_is_held, .. } = &*cluster.inner;
+        let ClusterParts { tasks, lifecycle, repair_is_held, .. } = &*cluster.inner;
         // A cluster without membership records stays as it was founded, so there is nothing to follow.
         if membership.is_some() {
             let follower = PlacementUpdater::new(groups.system().clone(), publisher, addresses);
@@ -60,8 +66,8 @@ impl Starting {
             let report = LevelReport { node, system: groups.system().clone(), metadata: metadata.clone(), level };
             tasks.spawn("level report", |stop| report.run(stop));
             tasks.spawn("residents", |stop| residents.run(stop));
-            let (rooms, sizes) = (data.rooms().clone(), data.sizes().clone());
-            let director = Director::new(parts.clone(), rooms, sizes, options.gone_after, gone, repair_is_held.clone());
+            let volumes = VolumeDirector::new(parts.clone(), data.rooms().clone(), data.sizes().clone(), options.code);
+            let director = Director::new(parts.clone(), volumes, options.gone_after, gone, repair_is_held.clone());
             move_groups(tasks, &options, parts, surveyor, data.backfills(), director);
         } else {
             // No other node reads what this one writes.

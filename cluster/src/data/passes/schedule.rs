@@ -50,10 +50,10 @@ pub enum PassEnd {
 /// Cheap to clone.
 #[derive(Clone)]
 pub struct PassSchedule {
-    inner: Arc<Inner>,
+    inner: Arc<ScheduleState>,
 }
 
-struct Inner {
+struct ScheduleState {
     groups: Mutex<BTreeMap<GroupId, Entry>>,
     wake: Notify,
 }
@@ -77,7 +77,7 @@ struct Entry {
 
 impl PassSchedule {
     pub fn new() -> Self {
-        Self { inner: Arc::new(Inner { groups: Mutex::default(), wake: Notify::new() }) }
+        Self { inner: Arc::new(ScheduleState { groups: Mutex::default(), wake: Notify::new() }) }
     }
 
     /// Requests a pass of the group as soon as possible.

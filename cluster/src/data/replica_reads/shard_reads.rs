@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::{BoxFuture, try_join_all};
 
-use super::Inner;
+use super::Sources;
 use crate::data::chunk_message::ChunkPiece;
 use crate::data::code::shard_bytes;
 use crate::data::reader::Attempt;
@@ -24,7 +24,7 @@ struct Columns {
     range: Range<u32>,
 }
 
-impl Inner {
+impl Sources {
     /// `bytes`: size of the whole chunk. `range` is not empty.
     pub(super) async fn read_shards(
         self: &Arc<Self>,

@@ -14,7 +14,6 @@ use tokio::time::Instant;
 
 use crate::blocking;
 use crate::client::placement::Placement;
-use crate::data::{Rooms, VolumeSizes};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, NodeId};
 use crate::metadata::command::Change;
@@ -69,13 +68,11 @@ impl Director {
     /// lead the system group.
     pub fn new(
         parts: Parts,
-        rooms: Rooms,
-        sizes: VolumeSizes,
+        volumes: VolumeDirector,
         gone_after: Duration,
         gone: GoneNodes,
         is_held: Arc<AtomicBool>,
     ) -> Self {
-        let volumes = VolumeDirector::new(parts.clone(), rooms, sizes);
         Self {
             parts,
             gone_after,

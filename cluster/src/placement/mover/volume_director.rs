@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use onggi_storage_engine::format::Level;
 
 use crate::client::placement::Placement;
-use crate::data::{Rooms, VolumeSizes};
+use crate::data::{Code, Rooms, VolumeSizes};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, NodeId, VolumeId};
 use crate::metadata::command::Change;
@@ -32,12 +32,13 @@ pub struct VolumeDirector {
     parts: Parts,
     rooms: Rooms,
     sizes: VolumeSizes,
+    code: Code,
     surveyor: Surveyor,
 }
 
 impl VolumeDirector {
-    pub fn new(parts: Parts, rooms: Rooms, sizes: VolumeSizes) -> Self {
-        Self { surveyor: Surveyor::new(parts.clone()), parts, rooms, sizes }
+    pub fn new(parts: Parts, rooms: Rooms, sizes: VolumeSizes, code: Code) -> Self {
+        Self { surveyor: Surveyor::new(parts.clone()), parts, rooms, sizes, code }
     }
 
     /// Makes the next changes. `nodes` are all nodes, up unless they count as gone. `away` did not answer for some seconds.
@@ -51,7 +52,7 @@ impl VolumeDirector {
         };
         let disks: Vec<DiskView> = nodes.iter().map(disk).collect();
         let volumes: Vec<VolumeRecord> = placement.volumes.values().cloned().collect();
-        let mut steps = steps(&disks, home, &volumes);
+        let mut steps = steps(&disks, home, &volumes, self.code);
         if steps.is_empty()
             && let Some(sizes) = self.sizes.of(&volumes).await
         {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{DiskView, VolumeStep, balance, home, steps, takes_new_blobs};
 use crate::client::placement::Placement;
-use crate::data::Room;
+use crate::data::{Code, Room};
 use crate::id::{HostId, NodeId, VolumeId};
 use crate::metadata::membership::partition_map::PartitionMap;
 use crate::metadata::membership::{self, NodeRecord};
@@ -14,12 +14,13 @@ use crate::placement::planner::{NodeState, NodeView};
 struct Machines {
     disks: Vec<DiskView>,
     volumes: Vec<VolumeRecord>,
+    code: Code,
 }
 
 impl Machines {
     /// Each item is a host with so many disks.
     fn new(hosts: &[u64]) -> Self {
-        let mut machines = Self { disks: Vec::new(), volumes: Vec::new() };
+        let mut machines = Self { disks: Vec::new(), volumes: Vec::new(), code: Code::Auto };
         hosts.iter().for_each(|disks| machines.add_host(*disks));
         machines
     }
@@ -32,7 +33,8 @@ impl Machines {
     fn add_disk(&mut self, host: u64) {
         let node = NodeId(self.disks.len() as u64 + 1);
         let (host, zone, state) = (HostId(host), String::new(), NodeState::Active);
-        let room = Some(Room { free_bytes: 100, used_bytes: 0, total_bytes: 100, takes_objects: true });
+        let room =
+            Some(Room { free_bytes: 100, used_bytes: 0, total_bytes: 100, takes_objects: true, arrived_bytes: 0 });
         self.disks.push(DiskView {
             node: NodeView { node, host, zone, weight: 100, state, up: true },
             is_away: false,
@@ -57,7 +59,7 @@ impl Machines {
         let held = self.volumes.iter().map(|volume| volume.target.as_slice());
         let home = home(&nodes, held).unwrap_or(HostId(1));
         let mut given = 0;
-        for step in steps(&self.disks, home, &self.volumes) {
+        for step in steps(&self.disks, home, &self.volumes, self.code) {
             match step {
                 VolumeStep::Create { data_shards, seats: created } => {
                     for seats in created {
@@ -184,6 +186,20 @@ fn shards_move_one_by_one_and_stay_in_order() {
             assert_eq!(on_lost, waiting, "{volume:?}");
         }
     }
+}
+
+#[test]
+fn the_operator_sets_the_code_where_there_are_enough_disks() {
+    let codes = |disks, code| {
+        let mut machines = Machines { code, ..Machines::new(&[disks]) };
+        machines.settle();
+        machines.shards().into_keys().collect::<Vec<u16>>()
+    };
+    assert_eq!(codes(4, Code::Auto), [0]);
+    assert_eq!(codes(4, Code::Shards(2)), [0, 2]);
+    assert_eq!(codes(6, Code::Shards(4)), [0, 4]);
+    assert_eq!(codes(12, Code::Copies), [0]);
+    assert_eq!(codes(6, Code::Shards(5)), [0, 3], "seven shards need seven disks");
 }
 
 #[test]
@@ -317,7 +333,8 @@ fn a_third_host_spreads_everything_over_hosts() {
 #[test]
 fn a_draining_disk_is_emptied_and_a_full_one_gets_nothing() {
     let mut machines = Machines::new(&[4]);
-    machines.disk(4).room = Some(Room { free_bytes: 0, used_bytes: 100, total_bytes: 100, takes_objects: false });
+    machines.disk(4).room =
+        Some(Room { free_bytes: 0, used_bytes: 100, total_bytes: 100, takes_objects: false, arrived_bytes: 0 });
     machines.settle();
     assert_eq!(machines.counts()[3], 0);
     machines.disk(1).node.state = NodeState::Draining;
@@ -347,10 +364,12 @@ fn second_copies_leave_room_for_new_data() {
     let mut machines = Machines::new(&[1]);
     machines.settle();
     machines.add_disk(1);
-    machines.disk(2).room = Some(Room { free_bytes: 20, used_bytes: 80, total_bytes: 100, takes_objects: true });
+    machines.disk(2).room =
+        Some(Room { free_bytes: 20, used_bytes: 80, total_bytes: 100, takes_objects: true, arrived_bytes: 0 });
     machines.settle();
     assert_eq!(machines.volumes.iter().filter(|volume| volume.seats.len() > 1).count(), 0);
-    machines.disk(2).room = Some(Room { free_bytes: 40, used_bytes: 60, total_bytes: 100, takes_objects: true });
+    machines.disk(2).room =
+        Some(Room { free_bytes: 40, used_bytes: 60, total_bytes: 100, takes_objects: true, arrived_bytes: 0 });
     machines.settle();
     assert_eq!(machines.spread(), (1, 2));
 }
@@ -400,7 +419,8 @@ impl Bytes {
             let used_bytes = if self.is_one_file_system { stored } else { stored.midpoint(*usable_bytes) };
             let free_bytes = usable_bytes.saturating_sub(if self.is_one_file_system { all } else { used_bytes });
             let total_bytes = 2 * usable_bytes;
-            disk.room = Some(Room { free_bytes, used_bytes, total_bytes, takes_objects: free_bytes > 0 });
+            disk.room =
+                Some(Room { free_bytes, used_bytes, total_bytes, takes_objects: free_bytes > 0, arrived_bytes: 0 });
         }
         balance(&disks, HostId(1), &machines.volumes, &self.sizes)
     }

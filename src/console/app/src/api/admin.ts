@@ -60,7 +60,7 @@ export interface Status {
   drive: { free_bytes: number; takes_objects: boolean }
   chunks: { damaged_chunks: number }
   /** How many may fail at once, whichever they are, with nothing lost and everything working. */
-  safety: { disks_may_fail: number; hosts_may_fail: number; volumes_moving: number; bytes_moving: number; volumes_away: number; room_bytes: number }
+  safety: { disks_may_fail: number; hosts_may_fail: number; volumes_moving: number; bytes_moving: number; seconds_left: number; volumes_away: number; room_bytes: number }
 }
 
 const named = (name: string) => `/admin/v1/users/${encodeURIComponent(name)}`

@@ -10,7 +10,7 @@
   import Field from '../ui/Field.svelte'
   import Page from '../ui/Page.svelte'
   import Row from '../ui/Row.svelte'
-  import { bytes, t } from '../words/words'
+  import { bytes, span, t } from '../words/words'
 
   /** Limit of each list. Other items can be found by name. */
   const SHOWN_MAX = 100
@@ -42,11 +42,11 @@
     ...(status?.safety.volumes_away ? [t('server_away')] : []),
   ])
 
-  function safety({ disks_may_fail: disks, hosts_may_fail: hosts, volumes_moving, bytes_moving, room_bytes }: admin.Status['safety']): string {
+  function safety({ disks_may_fail: disks, hosts_may_fail: hosts, volumes_moving, bytes_moving, seconds_left, room_bytes }: admin.Status['safety']): string {
     const sentences = [
       disks === 0 ? t('server_fail_none') : t('server_fail_disks', { count: disks }),
       ...(hosts > 0 ? [t('server_fail_hosts', { count: hosts })] : []),
-      ...(volumes_moving > 0 ? [t('server_copying', { size: bytes(bytes_moving) })] : []),
+      ...(volumes_moving > 0 ? [t('server_copying', { size: bytes(bytes_moving), left: span(seconds_left) })] : []),
       t('server_room', { size: bytes(room_bytes) }),
     ]
     return sentences.join(' ')

@@ -394,7 +394,7 @@ export const en = {
   server_fail_disks_one: 'Any disk may fail.',
   server_fail_hosts: 'Any {count} machines may fail.',
   server_fail_hosts_one: 'Any machine may fail.',
-  server_copying: '{size} are being copied to other disks.',
+  server_copying: '{size} are being copied to other disks, about {left} left.',
   server_room: 'Users can store {size} more.',
   server_away: 'Some data cannot be read: all of its disks are down.',
   server_full: 'The disk is full: uploads are refused.',
