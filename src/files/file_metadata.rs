@@ -1,4 +1,4 @@
-//! File metadata: what a client states about a file that it uploads, in the query, in JSON or in a form.
+//! File metadata: the properties that a client gives an uploaded file, in the query, in JSON or in a form.
 
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;

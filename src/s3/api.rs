@@ -73,7 +73,7 @@ impl S3Options {
     }
 }
 
-/// What the connection knows about a request.
+/// Details of a request that come from its connection.
 #[derive(Clone, Debug)]
 pub struct RequestInfo {
     /// Returned as `x-amz-request-id`.

@@ -1,4 +1,4 @@
-//! Authentication: who sent a request, and how its body must be verified.
+//! Authentication: identifies the sender of a request, and decides how its body must be verified.
 //! Owns: the four methods (Signature Version 4 in the header and in the query, Version 2 in the query, POST policies)
 //! and the integrity of request bodies. Does not own: permissions (services), the storage of secrets.
 //! Invariant: a signature is accepted only if it matches. The comparison takes constant time.

@@ -37,7 +37,7 @@ use crate::s3::{guests, listing, object_lock, owner};
 use crate::services::access::BucketAccess;
 use crate::services::{BucketName, Error, Principal, Services};
 
-/// Of CreateBucket.
+/// The body of CreateBucket.
 pub const DOCUMENT: Document =
     &[("CreateBucketConfiguration", "LocationConstraint Tags", "Location Bucket"), ("Tags", "Tag*", ""), TAG];
 

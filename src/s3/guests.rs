@@ -90,7 +90,7 @@ fn in_own_name(sender: RequestSender, route: &Route, headers: &HeaderMap) -> Res
     Ok(admission)
 }
 
-/// What a limited access key must allow for a bucket that is created with these headers.
+/// The actions that a limited access key must allow to create a bucket with these headers.
 const OF_NEW_BUCKETS: [(&str, Action); 8] = [
     ("x-amz-acl", Action::PutBucketAcl),
     ("x-amz-grant-full-control", Action::PutBucketAcl),

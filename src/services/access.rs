@@ -14,7 +14,7 @@ use super::access_logs::LoggedBucket;
 use super::bucket_policy::{Action, AskTarget, Policy, PolicyRequest, Requester};
 use super::name::ObjectKey;
 
-/// What the owner of a bucket decided about others.
+/// A bucket's settings for access by users other than its owner.
 #[derive(Clone, Debug)]
 pub struct BucketAccess {
     owner: UserId,

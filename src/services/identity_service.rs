@@ -39,7 +39,7 @@ pub struct IdentityService {
     sessions: Arc<SecretBox>,
 }
 
-/// What a front end needs to check a signature.
+/// The data that a front end needs to check a signature.
 #[derive(Clone, Debug)]
 pub struct Credentials {
     pub principal: Principal,

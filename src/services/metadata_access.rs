@@ -276,7 +276,7 @@ impl Incoming {
         replaced_bytes: impl FnOnce() -> onggi_cluster::Result<u64>,
     ) -> onggi_cluster::Result<Result<(), Refusal>> {
         let Some(bytes) = self.bytes else { return Ok(Ok(())) };
-        // What is counted so far, and its limit.
+        // Pairs of bytes in use and their quota.
         let mut limits = Vec::new();
         if let Some(quota_bytes) = self.quota_bytes {
             limits.push((bucket::query::owner_totals(view, owner)?.bytes, quota_bytes));

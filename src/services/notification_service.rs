@@ -1,4 +1,4 @@
-//! Notification service: who is notified of events in buckets (docs/s3/notifications.md).
+//! Notification service: the targets and rules for events in buckets (docs/s3/notifications.md).
 //! Owns: that rules refer to existing targets, and that their events are sent; the tokens of targets.
 //! Does not own: the format of rules (the S3 API), sending events (cluster's `notification`).
 

@@ -40,7 +40,7 @@ pub struct RequestSender {
     /// `None` if anonymous.
     pub principal: Option<Principal>,
     pub origin: RequestOrigin,
-    /// What the API knows about the request for conditions of policies.
+    /// Facts about the request that conditions of policies can test.
     pub facts: Arc<Facts>,
 }
 

@@ -31,7 +31,7 @@ pub struct Regions {
     pub others: Vec<RegionRecord>,
 }
 
-/// What was agreed with a region about users, and the progress of this.
+/// The agreement with a region about replicating users, and its progress.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RegionAccounts {
     pub record: RegionAccountsRecord,

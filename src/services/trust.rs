@@ -1,4 +1,4 @@
-//! Trust policies: who may assume a role.
+//! Trust policies: the users and accounts that may assume a role.
 //! Invariant: an element that is not understood is refused when the policy is set, so none can widen the access.
 
 use onggi_cluster::id::UserId;
@@ -58,7 +58,7 @@ impl<T> OneOrMore<T> {
     }
 }
 
-/// Who may assume a role.
+/// The principals that may assume a role.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trust(Vec<Trusted>);
 

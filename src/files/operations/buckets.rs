@@ -101,7 +101,7 @@ impl Owner {
     }
 }
 
-/// What an S3 request has besides its address.
+/// The parts of an S3 request besides its address.
 #[derive(Default)]
 struct Sent {
     headers: HeaderMap,

@@ -269,7 +269,7 @@ async fn asked(services: &Services, access: &BucketAccess, owner: UserId, reques
                 Err(error) if error.code == ErrorCode::NotImplemented => return Err(error),
                 grants => grants,
             };
-            // Of all documents, the bucket only accepts the one that describes what holds anyway.
+            // A bucket without ACLs only accepts the private ACL, which changes nothing.
             if !access.has_acls() && grants.as_deref().ok() != Some(&Acl::private(owner).grants[..]) {
                 return Err(ErrorCode::AccessControlListNotSupported.into());
             }

@@ -144,7 +144,7 @@ pub fn note(admission: &Admission, target: &Target) {
     let _ = LOGGED.try_with(|logged| *logged.lock() = Some(Logged { bucket: bucket.clone(), key, requester }));
 }
 
-/// What a request says about itself. Cheap to make, because most requests are not logged.
+/// The fields of a log record that come from the request. Cheap to make, because most requests are not logged.
 pub struct RequestFacts {
     received: SystemTime,
     begun: Instant,
@@ -339,7 +339,7 @@ impl Record {
     }
 }
 
-/// Who reads the log must not be able to repeat the request.
+/// A reader of the log must not be able to repeat the request.
 const SECRETS: [&str; 5] = [
     "x-amz-signature",
     "signature",

@@ -1,4 +1,4 @@
-//! What the calls of IAM and STS return, as XML.
+//! XML responses of the IAM and STS calls.
 //! Invariant: documents of policies are percent-encoded, as in AWS.
 
 use onggi_cluster::metadata::account::iam::{IamKind, IamPolicy, IamUserRecord};
@@ -18,7 +18,7 @@ pub struct Listed {
     pub attachments: usize,
 }
 
-/// What a call returns.
+/// The result of a call.
 pub enum Content {
     Session(TemporaryCredentials),
     RoleSession {

@@ -110,7 +110,7 @@ const PAGES: [&str; 2] = ["Marker", "MaxItems"];
 /// Maximum number of users on a page, as in AWS.
 const PAGE_MAX: usize = 1000;
 
-/// What a call is about.
+/// The kind of resource that a call acts on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subject {
     User,

@@ -19,7 +19,7 @@ use crate::s3::xml::writer::XmlWriter;
 use crate::services::Services;
 use crate::services::bucket_policy::Action;
 
-/// What the path refers to.
+/// The kind of resource that the path names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
     Service,
@@ -37,7 +37,7 @@ pub enum Verb {
     Options,
 }
 
-/// What distinguishes an operation from others with the same verb and scope.
+/// The part of a request that distinguishes an operation from others with the same verb and scope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Marker {
     /// The query has no sub-resource.
@@ -73,8 +73,8 @@ pub struct Row {
     pub scope: Scope,
     pub marker: Marker,
     pub support: Support,
-    /// What a bucket policy or an ACL must allow to others than the owner: for the latest version, and for a specified one if that
-    /// differs. Empty if nothing can allow the operation.
+    /// The actions that a bucket policy or an ACL must allow a guest: for the latest version, and for a specified one
+    /// if that differs. Empty if nothing can allow the operation.
     pub policy: &'static [&'static [Action]],
     /// The XML document in the body, if there is one.
     pub document: Option<Document>,

@@ -1,4 +1,4 @@
-//! Who may do what: tables of settings and requests. `OWNER` owns the bucket, `ANA` and `BEN` are other users.
+//! Access decisions, as tables of settings and requests. `OWNER` owns the bucket, `ANA` and `BEN` are other users.
 
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::acl::{Acl, GRANTS_MAX, Grant, Grantee, Permission};

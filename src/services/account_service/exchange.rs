@@ -37,7 +37,7 @@ pub struct RedeemCode<'a> {
     pub client: &'a str,
 }
 
-/// What a grant gives in an exchange.
+/// The terms of the tokens that a grant is exchanged for.
 struct Terms {
     refresh: Option<Token>,
     expires_ms: u64,

@@ -86,7 +86,7 @@ pub(super) fn parse(document: &str, bucket: Option<&BucketName>, level: Level) -
     Ok(Policy { statements })
 }
 
-/// What the elements of a statement depend on.
+/// The context in which the elements of a statement are parsed.
 struct Context<'a> {
     bucket: Option<&'a BucketName>,
     level: Level,
@@ -302,7 +302,7 @@ pub(crate) enum Scope {
     Bucket,
     /// The bucket, filtered by a prefix and a delimiter.
     Listing,
-    /// What a bucket cannot decide, because it need not exist yet.
+    /// Actions that a bucket cannot decide, because it need not exist yet.
     Service,
 }
 

@@ -1,4 +1,4 @@
-//! Facts: what a policy can ask about a request, by the names that Amazon S3 gives them (condition keys).
+//! Facts: the properties of a request that a policy can test, by their names in Amazon S3 (condition keys).
 //! Owns: the list of keys.
 //! Invariant: a value comes from the parsed request, never from a header with the name of the key.
 

@@ -30,7 +30,7 @@ pub struct FileTarget {
     pub media_type: Option<String>,
 }
 
-/// What the client claims about the bytes.
+/// The client's claims about the bytes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FileClaims {
     pub bytes: Option<u64>,

@@ -38,7 +38,7 @@ pub type Pieces = BoxStream<'static, Result<Bytes, BoxError>>;
 
 #[derive(Clone, Debug)]
 pub struct NewSession {
-    /// What the client sends at the start. Some clients send it at the end.
+    /// The details that the client sends at the start. Some clients send them at the end.
     pub details: SessionDetails,
     pub kind: SessionKind,
     pub bytes: Option<u64>,

@@ -1,4 +1,4 @@
-//! Session details: what a client sends when an upload begins. They are stored with the session until it is finished.
+//! Session details: the options that a client sends when an upload begins. They are stored with the session.
 
 use onggi_cluster::id::{EntryId, LinkId, UserId};
 use onggi_cluster::metadata::tree::command::WriteMode;

@@ -49,7 +49,7 @@ impl KeyEntry {
     }
 }
 
-/// What decides about a request with an access key.
+/// The records that authorize a request with an access key.
 pub(super) struct FoundKey {
     pub key: AccessKeyRecord,
     pub user: UserRecord,

@@ -39,7 +39,7 @@ pub struct SessionRole {
     pub session: String,
 }
 
-/// What a session is for.
+/// The terms on which a session is issued.
 #[derive(Default)]
 pub struct SessionTerms {
     pub role: Option<SessionRole>,

@@ -1,4 +1,4 @@
-//! Link access: what somebody may do who uses a link.
+//! Link access: the rights of a visitor who uses a share link.
 
 use onggi_cluster::id::UploadId;
 use onggi_cluster::metadata::outcome::Refusal;
@@ -188,7 +188,7 @@ impl ShareService {
     }
 }
 
-/// What happens if a visitor sends a file whose name is taken, depending on the role.
+/// The rule of a role for a visitor's upload whose name is taken.
 struct Rule {
     mode: SessionMode,
     autorename: bool,

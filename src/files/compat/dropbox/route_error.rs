@@ -83,7 +83,7 @@ pub fn write_error(error: &DriveError) -> Option<Value> {
         "not_a_folder" => conflict("file_ancestor"),
         "not_a_file" => conflict("folder"),
         "name_invalid" => Some(tag("disallowed_name")),
-        // Of the errors that the SDKs know, programs do not retry this one.
+        // The SDKs know this error, and programs do not retry it.
         "mass_delete_held" => Some(tag("no_write_permission")),
         "quota_exceeded" => Some(tag("insufficient_space")),
         _ => None,

@@ -180,7 +180,7 @@ fn numbered(key: &str, number: u32) -> String {
     format!("{} ({number}){}", &key[..dot], &key[dot..])
 }
 
-/// What the address of a session says besides the ID of the multipart upload.
+/// The parameters in a session's address, besides the ID of the multipart upload.
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]

@@ -1,4 +1,4 @@
-//! What was not seen is neither replaced nor removed.
+//! A file that the scan did not see is neither replaced nor removed.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};

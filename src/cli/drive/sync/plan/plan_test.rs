@@ -168,7 +168,7 @@ impl Machine {
         !self.disk.keys().any(|other| is_below(other, path))
     }
 
-    /// What is planned is done as the real one does it: nothing that is not as it was seen is touched.
+    /// Executes an operation like the real engine: an entry that changed since the scan is left alone.
     fn step(&mut self, drive: &mut Drive, operation: &Operation, fresh: &mut u64, remembers: bool) {
         let place = &operation.key;
         let (seen_here, seen_there) = (self.trees.local.get(place).cloned(), self.trees.remote.get(place).cloned());

@@ -1,4 +1,4 @@
-//! What a scan sees, and what it leaves alone.
+//! Tests of the files that a scan reports and of those that it skips.
 
 use std::os::unix::fs::symlink;
 
