@@ -32,9 +32,9 @@ mod found_object;
 mod fresh;
 pub mod key_limits;
 mod metadata_access;
-mod moment_cache;
 mod name;
 mod principal;
+mod short_cache;
 pub mod trust;
 
 pub use body::{Body, BodyClaims, BodyPiece, ChecksumClaim};

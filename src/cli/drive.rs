@@ -11,15 +11,15 @@ mod account;
 mod client;
 mod download;
 mod entries;
+mod hashed_file;
 mod links;
 mod members;
 mod message;
 mod parallel_upload;
+mod report;
 mod revisions;
 mod rewind;
 mod session;
-mod several;
-mod steady;
 mod sync;
 mod upload;
 

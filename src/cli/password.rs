@@ -48,7 +48,7 @@ fn piped(from_stdin: bool) -> Result<Option<String>> {
 fn typed(question: &str) -> Result<String> {
     let terminal = File::options().read(true).write(true).open("/dev/tty");
     let terminal = &terminal.context("there is no terminal to ask for the password; use --password-stdin instead")?;
-    let (silent, mut terminal) = (Silent::begin(terminal)?, terminal);
+    let (silent, mut terminal) = (HiddenInput::begin(terminal)?, terminal);
     terminal.write_all(question.as_bytes())?;
     let mut line = [0; BYTES_MAX];
     // One read returns one line, because the terminal is in canonical mode.
@@ -63,12 +63,12 @@ fn typed(question: &str) -> Result<String> {
 }
 
 /// A terminal with hidden input. Dropping this restores its settings.
-struct Silent<'a> {
+struct HiddenInput<'a> {
     terminal: &'a File,
     before: Termios,
 }
 
-impl<'a> Silent<'a> {
+impl<'a> HiddenInput<'a> {
     fn begin(terminal: &'a File) -> Result<Self> {
         let before = tcgetattr(terminal).context("cannot read the terminal's settings")?;
         let mut silent = before.clone();
@@ -80,7 +80,7 @@ impl<'a> Silent<'a> {
     }
 }
 
-impl Drop for Silent<'_> {
+impl Drop for HiddenInput<'_> {
     fn drop(&mut self) {
         // If the terminal is gone, there is nothing to restore.
         let _ = tcsetattr(self.terminal, OptionalActions::Now, &self.before);

@@ -67,8 +67,8 @@ impl RegionClient {
         let mut routes = self.routes.lock();
         routes.retain(|name, _| latest.regions.others.iter().any(|record| record.name() == name));
         let RegionRecord { region, .. } = record;
-        let standing = routes.get(record.name());
-        if let Some(known) = standing.filter(|it| it.region == *region && it.issued_at == latest.issued_at) {
+        let existing = routes.get(record.name());
+        if let Some(known) = existing.filter(|it| it.region == *region && it.issued_at == latest.issued_at) {
             return Ok(known.route.clone());
         }
         let route = Arc::new(Route::new(RouteOptions {

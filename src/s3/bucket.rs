@@ -169,9 +169,9 @@ async fn may_be_created_again(
     name: &BucketName,
     new: &NewBucket,
 ) -> Result<bool> {
-    let standing = services.buckets.standing(principal, name, new).await?;
+    let existing = services.buckets.existing(principal, name, new).await?;
     let asked = if new.location.is_empty() { &options.region } else { &new.location };
-    Ok(asked == LENIENT_REGION && standing.is_some_and(|bucket| options.region_of(&bucket) == LENIENT_REGION))
+    Ok(asked == LENIENT_REGION && existing.is_some_and(|bucket| options.region_of(&bucket) == LENIENT_REGION))
 }
 
 const FORCE: &str = "x-minio-force-delete";

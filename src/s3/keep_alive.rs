@@ -18,13 +18,13 @@ use crate::s3::xml::writer::XmlWriter;
 #[derive(Clone, Copy)]
 struct Timing {
     /// Until then, the response can have its actual status.
-    patience: Duration,
+    first_delay: Duration,
     /// Interval between the spaces.
     interval: Duration,
 }
 
 /// Shorter than the idle timeouts of common proxies.
-const TIMING: Timing = Timing { patience: Duration::from_secs(5), interval: Duration::from_secs(10) };
+const TIMING: Timing = Timing { first_delay: Duration::from_secs(5), interval: Duration::from_secs(10) };
 
 type Work = Pin<Box<dyn Future<Output = Result<Reply>> + Send>>;
 
@@ -37,7 +37,7 @@ pub async fn keep_alive(
 }
 
 async fn with_timing(request_id: Arc<str>, timing: Timing, mut work: Work) -> Result<Reply> {
-    match tokio::time::timeout(timing.patience, &mut work).await {
+    match tokio::time::timeout(timing.first_delay, &mut work).await {
         Ok(outcome) => outcome,
         Err(_still_working) => Ok(begun(request_id, timing, work)),
     }
@@ -88,7 +88,7 @@ mod tests {
     use crate::s3::reply::Reply;
     use crate::s3::xml::writer::XmlWriter;
 
-    const TIMING: Timing = Timing { patience: Duration::from_millis(100), interval: Duration::from_millis(10) };
+    const TIMING: Timing = Timing { first_delay: Duration::from_millis(100), interval: Duration::from_millis(10) };
 
     async fn text_after(ms: u64, outcome: Result<Reply>) -> Result<String> {
         let work = Box::pin(async move {

@@ -280,8 +280,8 @@ impl BucketAccess {
     }
 
     /// Returns a new ACL for an existing object to store. Its owner stays the same.
-    pub fn acl_of_object(&self, standing: Option<&Acl>, asked: &AskedAcl) -> Result<Option<Acl>, AclFault> {
-        self.accepted(standing.map_or(self.owner, |acl| acl.owner), asked)
+    pub fn acl_of_object(&self, existing: Option<&Acl>, asked: &AskedAcl) -> Result<Option<Acl>, AclFault> {
+        self.accepted(existing.map_or(self.owner, |acl| acl.owner), asked)
     }
 
     fn accepted(&self, owner: UserId, asked: &AskedAcl) -> Result<Option<Acl>, AclFault> {

@@ -28,7 +28,7 @@ use crate::services::account_service::failures::Failures;
 use crate::services::account_service::password::PasswordHasher;
 use crate::services::error::Error;
 use crate::services::metadata_access::MetadataAccess;
-use crate::services::moment_cache::ShortCache;
+use crate::services::short_cache::ShortCache;
 
 pub use access::Proof;
 pub use access::{Caller, ProofKind};

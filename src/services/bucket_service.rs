@@ -62,7 +62,7 @@ impl BucketService {
     }
 
     /// Returns the bucket if it has all settings of `new`, so that creating it again would change nothing.
-    pub async fn standing(
+    pub async fn existing(
         &self,
         principal: &Principal,
         name: &BucketName,
@@ -106,8 +106,8 @@ impl BucketService {
     }
 
     pub async fn owner(&self, name: &BucketName) -> Result<UserId> {
-        let standing = self.metadata.bucket_name(name).await?.ok_or(Error::Refused(Refusal::NoSuchBucket))?;
-        Ok(standing.owner)
+        let existing = self.metadata.bucket_name(name).await?.ok_or(Error::Refused(Refusal::NoSuchBucket))?;
+        Ok(existing.owner)
     }
 
     pub async fn get(&self, principal: &Principal, name: &BucketName) -> Result<BucketRecord> {

@@ -69,7 +69,7 @@ impl DriveService {
             return self.read(actor, move |view, tree| query(view, &Reach::own(tree))).await;
         };
         let found = self
-            .read_standing(actor, move |view, tree| {
+            .read_existing(actor, move |view, tree| {
                 let reach = Reach::of_member(view, tree, &member)?;
                 reach.map(|reach| query(view, &reach)).transpose()
             })
@@ -86,14 +86,14 @@ impl DriveService {
         if actor.member.is_some() {
             return Err(Error::Refused(Refusal::RoleForbids));
         }
-        if let Some(found) = self.read_standing(actor, query.clone()).await? {
+        if let Some(found) = self.read_existing(actor, query.clone()).await? {
             return Ok(found);
         }
         self.make_tree(actor).await?;
-        self.read_standing(actor, query).await?.ok_or(Error::Vanished)
+        self.read_existing(actor, query).await?.ok_or(Error::Vanished)
     }
 
-    async fn read_standing<T, Q>(&self, actor: &Actor, query: Q) -> Result<Option<T>>
+    async fn read_existing<T, Q>(&self, actor: &Actor, query: Q) -> Result<Option<T>>
     where
         T: Send + 'static,
         Q: Fn(&dyn MetadataView, TreeSpace) -> onggi_cluster::Result<T> + Send + 'static,
@@ -133,7 +133,7 @@ impl DriveService {
     async fn change_from(&self, actor: &Actor, top: Option<EntryId>, change: TreeChange) -> Result<Outcome> {
         let bucket = match &actor.member {
             // Membership is checked with the change, because a member who leaves may have no access to read with.
-            Some(_) => self.read_standing(actor, |_, tree| Ok(tree.0.bucket)).await?,
+            Some(_) => self.read_existing(actor, |_, tree| Ok(tree.0.bucket)).await?,
             None => Some(self.read(actor, |_, tree| Ok(tree.0.bucket)).await?),
         };
         let bucket = bucket.ok_or(Error::Refused(Refusal::NotAMember))?;

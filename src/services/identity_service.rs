@@ -18,8 +18,8 @@ use crate::services::drive_bucket::{DriveKeys, mac};
 use crate::services::error::{Error, Result};
 use crate::services::fresh::{self, KeyPair};
 use crate::services::metadata_access::MetadataAccess;
-use crate::services::moment_cache::ShortCache;
 use crate::services::principal::{Principal, Secret};
+use crate::services::short_cache::ShortCache;
 
 mod limited;
 mod sessions;

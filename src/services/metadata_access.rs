@@ -133,7 +133,7 @@ impl MetadataAccess {
 
     async fn missing_bucket_error(&self, principal: &Principal, name: &BucketName) -> Error {
         let denied = match self.bucket_name(name).await {
-            Ok(Some(standing)) => authorize(principal, standing.owner),
+            Ok(Some(existing)) => authorize(principal, existing.owner),
             Ok(None) => Ok(()),
             Err(error) => Err(error),
         };
@@ -162,8 +162,8 @@ impl MetadataAccess {
     /// Returns the record of a name, unless the name is only reserved for a bucket that does not exist yet.
     pub async fn bucket_name(&self, name: &BucketName) -> Result<Option<BucketNameRecord>> {
         let name = name.as_str().to_owned();
-        let standing = self.read_system(move |view| bucket::query::bucket_name(view, &name)).await?;
-        Ok(standing.filter(|record| !record.pending))
+        let existing = self.read_system(move |view| bucket::query::bucket_name(view, &name)).await?;
+        Ok(existing.filter(|record| !record.pending))
     }
 
     pub async fn create_bucket(&self, owner: UserId, name: &BucketName, new: NewBucket) -> Result<()> {

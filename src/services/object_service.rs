@@ -319,10 +319,10 @@ impl ObjectService {
         target: ObjectTarget,
         mut options: CopyOptions,
     ) -> Result<Written> {
-        let standing = &source.object.headers;
-        if options.headers.is_none() && standing.website_redirect_location != options.redirect {
+        let existing = &source.object.headers;
+        if options.headers.is_none() && existing.website_redirect_location != options.redirect {
             options.headers =
-                Some(ObjectHeaders { website_redirect_location: options.redirect.take(), ..standing.clone() });
+                Some(ObjectHeaders { website_redirect_location: options.redirect.take(), ..existing.clone() });
         }
         let incoming = Incoming { bytes: Some(source.object.bytes), quota_bytes: principal.quota_bytes };
         let admitted = self.admit(principal, &target, &options.condition, incoming).await?;

@@ -135,17 +135,17 @@ impl OutboxService {
     }
 
     async fn replicated(&self, name: &BucketName, region: Option<&str>) -> Result<Replicated> {
-        let standing = self.metadata.bucket_name(name).await?.ok_or(Error::Refused(Refusal::NoSuchBucket))?;
+        let existing = self.metadata.bucket_name(name).await?.ok_or(Error::Refused(Refusal::NoSuchBucket))?;
         let read = |view: &dyn MetadataView, owner, bucket: &BucketRecord| {
             replication::query::replication(view, owner, bucket.id)
         };
-        let found = self.metadata.read_bucket_of(standing.owner.owner_key(), name, read).await?;
+        let found = self.metadata.read_bucket_of(existing.owner.owner_key(), name, read).await?;
         let mut destinations = found.found.map(|rules| rules.destinations).unwrap_or_default();
         destinations.retain(|known| region.is_none_or(|region| known.destination.region == region));
         if destinations.is_empty() {
             return Err(Error::Refused(Refusal::NoSuchDestination));
         }
-        let user = self.metadata.read_system(move |view| account::query::user(view, standing.owner)).await?;
+        let user = self.metadata.read_system(move |view| account::query::user(view, existing.owner)).await?;
         let owner_name = user.map(|user| user.name).unwrap_or_default();
         Ok(Replicated { owner: found.owner, owner_name, bucket: found.bucket.id, destinations })
     }

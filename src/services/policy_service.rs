@@ -19,9 +19,9 @@ use crate::services::bucket_policy::{
 use crate::services::bucket_view;
 use crate::services::error::{Error, Result};
 use crate::services::metadata_access::MetadataAccess;
-use crate::services::moment_cache::ShortCache;
 use crate::services::name::{BucketName, ObjectKey};
 use crate::services::principal::Principal;
+use crate::services::short_cache::ShortCache;
 
 #[derive(Clone)]
 pub struct PolicyService {
@@ -135,8 +135,8 @@ impl PolicyService {
     async fn check_users(&self, policy: &Policy) -> Result<()> {
         for named in policy.named_users() {
             let user = named.user;
-            let standing = self.metadata.read_system(move |view| account::query::user(view, user)).await?;
-            let is_the_one = standing.is_some_and(|user| named.name.as_ref().is_none_or(|name| *name == user.name));
+            let existing = self.metadata.read_system(move |view| account::query::user(view, user)).await?;
+            let is_the_one = existing.is_some_and(|user| named.name.as_ref().is_none_or(|name| *name == user.name));
             if !is_the_one {
                 return Err(PolicyFault::malformed("Invalid principal in policy").into());
             }
@@ -202,8 +202,8 @@ impl PolicyService {
 
     async fn is_taken(&self, bucket: &BucketName) -> Result<bool> {
         let name = bucket.as_str().to_owned();
-        let standing = self.metadata.read_system(move |view| bucket::query::bucket_name(view, &name)).await?;
-        Ok(standing.is_some())
+        let existing = self.metadata.read_system(move |view| bucket::query::bucket_name(view, &name)).await?;
+        Ok(existing.is_some())
     }
 
     /// Returns the owner of the bucket, if there is one who is enabled.
@@ -216,7 +216,7 @@ impl PolicyService {
         let owner = self
             .metadata
             .read_system(move |view| match bucket::query::bucket_name(view, &name)? {
-                Some(standing) if !standing.pending => account::query::user(view, standing.owner),
+                Some(existing) if !existing.pending => account::query::user(view, existing.owner),
                 _ => Ok(None),
             })
             .await?;

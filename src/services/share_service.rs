@@ -71,14 +71,14 @@ pub const UNLOCKED_FOR: Duration = Duration::from_secs(24 * 60 * 60);
 impl ShareService {
     /// Returns the proof that the password was entered, or `None` if the link has no password.
     pub async fn unlock(&self, token: &str, password: Secret, address: IpAddr) -> Result<Option<String>> {
-        let OpenedLink { standing, .. } = self.open(token).await?;
-        let Some(phc) = standing.link.password else { return Ok(None) };
-        let guess = format!("share link {}", hex::encode(standing.link.link.0));
+        let OpenedLink { stored, .. } = self.open(token).await?;
+        let Some(phc) = stored.link.password else { return Ok(None) };
+        let guess = format!("share link {}", hex::encode(stored.link.link.0));
         let hash = PasswordHash { phc: phc.clone() };
         if !self.accounts.check_guess(&guess, address, password, hash).await? {
             return Err(ShareError::WrongPassword);
         }
         let expires_ms = fresh::unix_ms() + UNLOCKED_FOR.as_millis() as u64;
-        Ok(Some(self.key.unlock_proof(standing.link.link, &phc, expires_ms)))
+        Ok(Some(self.key.unlock_proof(stored.link.link, &phc, expires_ms)))
     }
 }

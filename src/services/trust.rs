@@ -23,13 +23,13 @@ struct Statement {
     #[serde(rename = "Sid")]
     _sid: Option<String>,
     effect: String,
-    principal: Whom,
+    principal: PrincipalJson,
     action: OneOrMore<String>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(untagged)]
-enum Whom {
+enum PrincipalJson {
     Named(Named),
     /// `*`, or a kind of principal that is not here.
     Other(serde::de::IgnoredAny),
@@ -81,7 +81,7 @@ impl Trust {
             if statement.effect != "Allow" || actions.iter().any(|action| action != "sts:AssumeRole") {
                 return Err(PolicyFault::not_enforced("A trust policy with anything but an Allow of sts:AssumeRole"));
             }
-            let Whom::Named(Named { aws }) = statement.principal else {
+            let PrincipalJson::Named(Named { aws }) = statement.principal else {
                 return Err(PolicyFault::not_enforced("A role that everybody may assume"));
             };
             for principal in aws.into_vec() {

@@ -3,13 +3,13 @@
 //! Does not own: how a change modifies a tree, and the records about both sides (`metadata::apply`).
 
 mod keeper;
-mod knowledge;
 mod local;
+mod observed_state;
 mod plan;
+mod progress;
 mod reconciliation;
 mod remote;
 mod round;
-mod scene;
 mod status;
 mod transfer;
 

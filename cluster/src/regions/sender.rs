@@ -4,11 +4,11 @@
 //! (`delivery`).
 //! Invariant: if two nodes believe that they lead a group, both do the same work, and it takes effect once.
 
+mod bucket_list;
+mod bucket_state;
 mod delivery;
 mod recipient;
-mod roster;
 mod rows;
-mod standing;
 mod tasks;
 
 use std::collections::HashSet;
@@ -27,12 +27,12 @@ use crate::id::{BucketId, UserId};
 use crate::metadata::replication::DestinationId;
 use crate::metadata::view::MetadataView;
 use crate::regions::link::{RegionLink, RegionPermits};
+use crate::regions::sender::bucket_list::{BucketList, BucketSettings};
+use crate::regions::sender::bucket_state::{Lags, Outbox};
 use crate::regions::sender::recipient::Backoff;
-use crate::regions::sender::roster::{BucketSettings, Roster};
-use crate::regions::sender::standing::{Lags, Outbox};
 use crate::regions::sender::tasks::{SenderTask, SenderTasks};
 
-pub use standing::Lag;
+pub use bucket_state::Lag;
 
 /// Maximum delay until a change is sent, if nothing is in its way.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -45,13 +45,13 @@ pub struct RegionSender {
     metadata: MetadataClient,
     data: DataClient,
     link: Arc<dyn RegionLink>,
-    patience: Backoff,
+    backoff: Backoff,
     settings: BucketSettings,
     lags: Lags,
     permits: RegionPermits,
     tasks: SenderTasks,
     looks: Arc<Semaphore>,
-    roster: Arc<Mutex<Arc<Roster>>>,
+    bucket_list: Arc<Mutex<Arc<BucketList>>>,
 }
 
 /// Bucket numbers are only unique for one user.
@@ -65,13 +65,13 @@ impl RegionSender {
             metadata,
             data,
             link,
-            patience: Backoff::default(),
+            backoff: Backoff::default(),
             settings: BucketSettings::default(),
             lags: Lags::default(),
             permits: RegionPermits::default(),
             tasks: SenderTasks::default(),
             looks: Arc::new(Semaphore::new(LOOKS_AT_ONCE_MAX)),
-            roster: Arc::default(),
+            bucket_list: Arc::default(),
         }
     }
 
@@ -88,7 +88,7 @@ impl RegionSender {
                 biased;
                 () = stop.cancelled() => break,
                 _ = interval.tick() => match self.look_up().await {
-                    Ok(roster) => self.look_after(&roster.buckets),
+                    Ok(bucket_list) => self.look_after(&bucket_list.buckets),
                     Err(error) => tracing::debug!(%error, "cannot list the replicated buckets"),
                 },
             }
@@ -109,16 +109,16 @@ impl RegionSender {
         }
     }
 
-    async fn look_up(&self) -> Result<Arc<Roster>> {
+    async fn look_up(&self) -> Result<Arc<BucketList>> {
         let metadata = self.metadata.clone();
-        let read = move |view: &dyn MetadataView| Roster::read(view, |user| metadata.leads(user.owner_key()));
-        let roster = Arc::new(self.metadata.read(Route::System, read).await?);
-        *self.roster.lock() = roster.clone();
-        Ok(roster)
+        let read = move |view: &dyn MetadataView| BucketList::read(view, |user| metadata.leads(user.owner_key()));
+        let bucket_list = Arc::new(self.metadata.read(Route::System, read).await?);
+        *self.bucket_list.lock() = bucket_list.clone();
+        Ok(bucket_list)
     }
 
     /// Returns the result of the last lookup.
-    fn roster(&self) -> Arc<Roster> {
-        self.roster.lock().clone()
+    fn bucket_list(&self) -> Arc<BucketList> {
+        self.bucket_list.lock().clone()
     }
 }

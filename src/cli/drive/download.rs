@@ -21,10 +21,10 @@ use tokio::io::AsyncWriteExt;
 
 use super::client::{DriveClient, NoAnswer};
 use super::entries;
+use super::hashed_file::HashedFile;
 use super::message::{Entry, File, Revision, Revisions};
+use super::report::Report;
 use super::session::FILES_MAX;
-use super::several::Report;
-use super::steady::HashedFile;
 use crate::cli::drive::client::retried;
 use crate::cli::output;
 use crate::cli::progress::Transfers;
@@ -129,12 +129,12 @@ async fn fetch(
     if let Some(folder) = local.parent() {
         std::fs::create_dir_all(folder)?;
     }
-    let standing = match local.symlink_metadata() {
+    let existing = match local.symlink_metadata() {
         Err(error) if error.kind() == ErrorKind::NotFound => None,
-        standing => Some(standing?),
+        existing => Some(existing?),
     };
-    if let Some(standing) = &standing {
-        if standing.is_dir() {
+    if let Some(existing) = &existing {
+        if existing.is_dir() {
             bail!("{} is a folder", local.display());
         }
         if file.content_hash.is_some() && holds(local, file.size, file.content_hash.as_ref()).await {
@@ -142,7 +142,7 @@ async fn fetch(
             return Ok(());
         }
         // The server does not know the hash of files that were uploaded in parts through S3.
-        if !overwrite && (file.content_hash.is_some() || standing.len() != file.size) {
+        if !overwrite && (file.content_hash.is_some() || existing.len() != file.size) {
             return Err(taken(local));
         }
     }
@@ -150,14 +150,14 @@ async fn fetch(
     // contain the name of the file, which may already have the maximum length.
     let part = local.with_file_name(format!(".{}-{}.onggi-part", file.id.trim_start_matches("id:"), file.rev));
     let hash = fetch_part(client, &file.into(), &part, show).await?;
-    if standing.is_some() && !overwrite && holds(local, file.size, Some(&hash)).await {
+    if existing.is_some() && !overwrite && holds(local, file.size, Some(&hash)).await {
         return Ok(std::fs::remove_file(&part)?);
     }
     if let Some(date) = file.date() {
         std::fs::File::options().append(true).open(&part)?.set_times(FileTimes::new().set_modified(date))?;
     }
-    if let Some(standing) = standing.filter(|standing| overwrite && standing.is_file()) {
-        std::fs::set_permissions(&part, standing.permissions())?;
+    if let Some(existing) = existing.filter(|existing| overwrite && existing.is_file()) {
+        std::fs::set_permissions(&part, existing.permissions())?;
     }
     place(&part, local, overwrite)
 }

@@ -12,9 +12,9 @@ use serde::Deserialize;
 use tokio::sync::Semaphore;
 
 use super::client::DriveClient;
+use super::hashed_file::HashedFile;
 use super::message::File;
 use super::session::{PIECE_BYTES, Progress, UploadSession};
-use super::steady::HashedFile;
 use crate::cli::drive::client::retried;
 
 /// Maximum number of pieces of one file that are sent concurrently.

@@ -1,10 +1,10 @@
 //! `onggi drive sync`: keeps a local folder and a folder in the drive in sync (docs/files/clients.md).
 //! Owns: when the next pass starts, which errors end the command and which are retried, and the messages to the user.
 
-mod carry_out;
 mod delta;
 mod disk;
 mod engine;
+mod execute;
 mod plan;
 mod remote;
 mod scan;

@@ -20,11 +20,11 @@ use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 
 use super::client::{DriveClient, Refused, is_refused};
+use super::hashed_file::{FileKeepsChanging, HashedFile};
 use super::message::{Entry, File};
 use super::parallel_upload::{self, PIECES_OF_ALL_MAX};
+use super::report::Report;
 use super::session::{FILES_MAX, PIECE_BYTES, SessionKind, UploadSession};
-use super::several::Report;
-use super::steady::{FileKeepsChanging, HashedFile};
 use crate::cli::drive::client::{is_passing, retried};
 use crate::cli::progress::Transfers;
 use crate::percent::segment;
@@ -59,7 +59,7 @@ pub async fn put(client: &DriveClient, home: &Path, arguments: PutArguments, jso
     let PutArguments { from, to, overwrite } = arguments;
     let to = to.trim_end_matches('/');
     // This request is not retried, so that an unreachable drive is reported at once. Later requests are retried.
-    if let Some(Entry::File(_)) = standing(client, to).await? {
+    if let Some(Entry::File(_)) = existing(client, to).await? {
         bail!("{to} is a file in the drive, not a folder");
     }
     let mode = if overwrite { "overwrite" } else { "add" };
@@ -211,14 +211,14 @@ async fn send_as_it_is(
     show: &mut (impl FnMut(u64) + Send),
 ) -> Result<u64> {
     let memory = home.join(format!("parallel-upload-{}.json", fingerprint(client, file)));
-    let standing = if file.bytes > PIECE_BYTES { standing(client, &file.path).await? } else { None };
-    let standing = match standing {
+    let existing = if file.bytes > PIECE_BYTES { existing(client, &file.path).await? } else { None };
+    let existing = match existing {
         Some(Entry::Folder(_)) => bail!("{} is a folder in the drive", file.path),
-        Some(Entry::File(standing)) => Some(standing),
+        Some(Entry::File(existing)) => Some(existing),
         _ => None,
     };
     let is_refused_anyway = |there: &File| file.mode == "add" && there.size != file.bytes;
-    if standing.as_ref().is_some_and(is_refused_anyway) {
+    if existing.as_ref().is_some_and(is_refused_anyway) {
         return Err(taken(file));
     }
     let local = file.local.clone();
@@ -229,7 +229,7 @@ async fn send_as_it_is(
         show(bytes);
         return Ok(bytes);
     }
-    match standing {
+    match existing {
         Some(there) if there.content_hash.as_ref() == Some(&seen.hash) => {
             show(bytes);
             std::fs::remove_file(&memory).ok();
@@ -274,10 +274,10 @@ async fn send_whole(client: &DriveClient, file: &Upload, seen: &HashedFile) -> R
 }
 
 /// Returns the entry that exists at this path in the drive, if there is one.
-async fn standing(client: &DriveClient, path: &str) -> Result<Option<Entry>> {
+async fn existing(client: &DriveClient, path: &str) -> Result<Option<Entry>> {
     match client.call("/files/metadata", &json!({ "path": path })).await {
         Err(error) if is_refused(&error, "not_found") => Ok(None),
-        standing => standing.map(Some),
+        existing => existing.map(Some),
     }
 }
 

@@ -106,14 +106,14 @@ impl<'n> Person<'n> {
     /// Continues from the offset that the node reports.
     async fn send(&self, to: usize) {
         let (session, bytes) = &self.notes.upload;
-        let standing = self.ask(Method::PUT, session, &format!("bytes */{bytes}"), Bytes::new()).await;
-        let stored = match standing.status().as_u16() {
+        let progress = self.ask(Method::PUT, session, &format!("bytes */{bytes}"), Bytes::new()).await;
+        let stored = match progress.status().as_u16() {
             200 => *bytes,
-            308 => standing.headers().get("range").map_or(0, |range| {
+            308 => progress.headers().get("range").map_or(0, |range| {
                 let (_, last) = range.to_str().unwrap().rsplit_once('-').unwrap();
                 last.parse::<usize>().unwrap() + 1
             }),
-            _ => panic!("{standing:?}"),
+            _ => panic!("{progress:?}"),
         };
         if stored < to {
             let (range, piece) = (format!("bytes {stored}-{}/{bytes}", to - 1), body(*bytes).slice(stored..to));

@@ -285,10 +285,10 @@ pub fn parse_small_objects(name: Option<&str>) -> Result<SmallObjects> {
 }
 
 pub async fn get_bucket_lifecycle_configuration(services: &Services, request: Request) -> Result<Reply> {
-    let standing = services.lifecycle.rules(&request.principal, request.bucket()?).await?;
-    let standing = standing.ok_or(ErrorCode::NoSuchLifecycleConfiguration)?;
-    let mut reply = reply::xml(to_xml(&standing.rules));
-    reply::insert(reply.headers_mut(), SMALL_OBJECTS, small_objects_name(standing.small_objects));
+    let existing = services.lifecycle.rules(&request.principal, request.bucket()?).await?;
+    let existing = existing.ok_or(ErrorCode::NoSuchLifecycleConfiguration)?;
+    let mut reply = reply::xml(to_xml(&existing.rules));
+    reply::insert(reply.headers_mut(), SMALL_OBJECTS, small_objects_name(existing.small_objects));
     Ok(reply)
 }
 

@@ -49,7 +49,7 @@ impl AccountService {
         let redeemed = async {
             let code = Token::parse(redeem.code).filter(|code| code.kind == TokenKind::Code);
             let code = code.ok_or(AccountError::InvalidToken)?;
-            let grant = self.standing(&code).await?;
+            let grant = self.grant_of(&code).await?;
             let GrantKind::Code(terms) = &grant.kind else {
                 // The code already became a sign-in. `apply` detects the second use and ends the sign-in.
                 return self.exchange(&code, Terms::of_sign_in(&code, true)).await;
@@ -69,7 +69,7 @@ impl AccountService {
         let refreshed = async {
             let token = Token::parse(token).filter(|token| token.kind == TokenKind::Refresh);
             let token = token.ok_or(AccountError::InvalidToken)?;
-            let grant = self.standing(&token).await?;
+            let grant = self.grant_of(&token).await?;
             let GrantKind::SignIn { rotates } = grant.kind else { return Err(AccountError::InvalidToken) };
             if client.is_some_and(|client| client != grant.client) {
                 return Err(AccountError::InvalidToken);
@@ -81,7 +81,7 @@ impl AccountService {
 
     /// Returns the grant of a code or refresh token, if the grant and its user are still valid. `apply` decides whether
     /// the token belongs to the grant.
-    async fn standing(&self, token: &Token) -> Result<GrantRecord> {
+    async fn grant_of(&self, token: &Token) -> Result<GrantRecord> {
         let (grant, account) = futures::try_join!(self.grant(token.user, token.grant), self.account(token.user))?;
         let (grant, account) = grant.zip(account).ok_or(AccountError::InvalidToken)?;
         if account.admits(&grant, fresh::unix_ms()) { Ok(grant) } else { Err(AccountError::InvalidToken) }

@@ -43,7 +43,7 @@ pub struct SignedIn {
 
 impl AccountService {
     pub async fn app_passwords(&self, caller: &Caller) -> Result<Vec<AppPassword>> {
-        let grants = self.standing_grants(caller).await?.into_iter().filter(is_app_password);
+        let grants = self.current_grants(caller).await?.into_iter().filter(is_app_password);
         let app_password = |grant: GrantRecord| AppPassword {
             id: grant.grant,
             name: grant.name,
@@ -89,7 +89,7 @@ impl AccountService {
     }
 
     pub async fn sign_ins(&self, caller: &Caller) -> Result<Vec<SignedIn>> {
-        let grants = self.standing_grants(caller).await?.into_iter().filter(is_sign_in);
+        let grants = self.current_grants(caller).await?.into_iter().filter(is_sign_in);
         let signed_in = |grant: GrantRecord| SignedIn {
             id: grant.grant,
             is_browser: grant.kind == GrantKind::Console,
@@ -146,7 +146,7 @@ impl AccountService {
     }
 
     /// Returns the grants that are still valid.
-    async fn standing_grants(&self, caller: &Caller) -> Result<Vec<GrantRecord>> {
+    async fn current_grants(&self, caller: &Caller) -> Result<Vec<GrantRecord>> {
         let user = manage(caller)?.principal.user;
         let owner = user.owner_key();
         let grants =

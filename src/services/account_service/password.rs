@@ -124,10 +124,10 @@ impl AccountService {
     pub async fn change_password(&self, caller: &Caller, old: Secret, new: Secret, address: IpAddr) -> Result<()> {
         let principal = &manage(caller)?.principal;
         check_password(&principal.name, &new)?;
-        let standing = self.prove_again(principal.user, &principal.name, old, address).await?;
+        let existing = self.prove_again(principal.user, &principal.name, old, address).await?;
         let hash = self.hasher.hash(new).await?;
         let change =
-            SetPassword { user: principal.user, hash, ends_app_passwords: false, expected: Some(standing.sign_ins) };
+            SetPassword { user: principal.user, hash, ends_app_passwords: false, expected: Some(existing.sign_ins) };
         let sign_ins = self.commit_password(change).await?;
         tracing::info!(target: "onggi::audit", user = %principal.name, %address, action = "change password", "account changed");
         let touch = TouchGrant { grant: caller.grant, expires_ms: None, under: Some(sign_ins) };

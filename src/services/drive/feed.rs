@@ -246,7 +246,7 @@ pub enum EntryState {
 }
 
 pub struct FollowedPage {
-    pub standings: Vec<EntryState>,
+    pub states: Vec<EntryState>,
     pub next: Position,
     pub has_more: bool,
 }
@@ -264,20 +264,20 @@ impl DriveService {
             Item::Removed { entry, .. } => *entry,
         };
         let changed: Vec<EntryId> = page.items.iter().map(entry_of).filter(|entry| seen.insert(*entry)).collect();
-        let standings = self
+        let states = self
             .read(actor, move |view, tree| {
                 let Some(trashed) = trashed_between(view, tree, after, until)? else { return Ok(None) };
                 let others = trashed.into_iter().filter(|entry| !seen.contains(entry));
                 let entries = changed.iter().copied().chain(others);
-                entries.map(|entry| standing(view, tree, entry)).collect::<ClusterResult<Vec<_>>>().map(Some)
+                entries.map(|entry| entry_state(view, tree, entry)).collect::<ClusterResult<Vec<_>>>().map(Some)
             })
             .await?;
-        let standings = standings.ok_or(Error::CursorReset)?;
-        Ok(FollowedPage { standings, next: page.next, has_more: page.has_more })
+        let states = states.ok_or(Error::CursorReset)?;
+        Ok(FollowedPage { states, next: page.next, has_more: page.has_more })
     }
 
-    pub async fn standing(&self, actor: &Actor, entry: EntryId) -> Result<EntryState> {
-        self.read(actor, move |view, tree| standing(view, tree, entry)).await
+    pub async fn entry_state(&self, actor: &Actor, entry: EntryId) -> Result<EntryState> {
+        self.read(actor, move |view, tree| entry_state(view, tree, entry)).await
     }
 }
 
@@ -309,7 +309,7 @@ fn trashed_between(
     Ok(None)
 }
 
-fn standing(view: &dyn MetadataView, tree: TreeSpace, entry: EntryId) -> ClusterResult<EntryState> {
+fn entry_state(view: &dyn MetadataView, tree: TreeSpace, entry: EntryId) -> ClusterResult<EntryState> {
     if let Some(found) = tree::query::find(view, tree, &At::Entry(entry))? {
         return Ok(EntryState::There { parent: found.route.folder(), entry: found.into() });
     }

@@ -58,7 +58,7 @@ impl DriveService {
     pub(in crate::services) async fn link(&self, actor: &Actor, link: LinkId) -> Result<Option<LinkWithEntry>> {
         self.read(actor, move |view, tree| {
             let found = tree::query::link(view, tree, link)?;
-            found.map(|link| standing(view, tree, link)).transpose()
+            found.map(|link| with_entry(view, tree, link)).transpose()
         })
         .await
     }
@@ -82,7 +82,7 @@ impl DriveService {
                     }
                     after = Some(link.link);
                     if of.is_none_or(|entry| entry == link.entry) {
-                        links.push(standing(view, tree, link)?);
+                        links.push(with_entry(view, tree, link)?);
                     }
                 }
                 if is_last {
@@ -116,7 +116,7 @@ impl DriveService {
     }
 }
 
-fn standing(view: &dyn MetadataView, tree: TreeSpace, link: LinkRecord) -> onggi_cluster::Result<LinkWithEntry> {
+fn with_entry(view: &dyn MetadataView, tree: TreeSpace, link: LinkRecord) -> onggi_cluster::Result<LinkWithEntry> {
     let entry = tree::query::find(view, tree, &At::Entry(link.entry))?.map(Entry::from);
     Ok(LinkWithEntry { link, entry })
 }
@@ -165,7 +165,7 @@ impl DriveService {
     pub(crate) async fn membership(&self, actor: &Actor) -> Result<Membership> {
         let member = actor.member.clone().ok_or(Error::Refused(Refusal::NotAMember))?;
         let found = self
-            .read_standing(actor, move |view, tree| {
+            .read_existing(actor, move |view, tree| {
                 if tree::query::member(view, tree, member.folder, member.user)?.is_none() {
                     return Ok(Membership::Gone);
                 }

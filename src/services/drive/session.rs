@@ -164,7 +164,7 @@ impl DriveService {
         let Some(mut stored_before) = record.received.checked_sub(offset) else {
             return Err(Error::Refused(Refusal::IncorrectOffset { expected: record.received }));
         };
-        let mut pieces = Cut::new(piece, record.bytes);
+        let mut pieces = LimitedBody::new(piece, record.bytes);
         while stored_before > 0 {
             let broke_off = match pieces.next(stored_before).await? {
                 Next::Piece(piece) => {
@@ -226,7 +226,7 @@ impl DriveService {
         let owner = actor.principal.owner_key();
         let mut writer = self.metadata.blob_writer(&self.data, owner, false, None).await?;
         let mut running = BodyHash::new(PieceHash::default());
-        let mut pieces = Cut::new(piece, record.bytes);
+        let mut pieces = LimitedBody::new(piece, record.bytes);
         loop {
             match pieces.next(u64::MAX).await? {
                 Next::Piece(piece) => {
@@ -363,7 +363,7 @@ fn part_bytes(declared: Option<u64>, parts: u16) -> u64 {
 }
 
 /// A body that is limited to the expected length.
-struct Cut {
+struct LimitedBody {
     pieces: Pieces,
     rest: Bytes,
     taken: u64,
@@ -379,7 +379,7 @@ enum Next {
     End,
 }
 
-impl Cut {
+impl LimitedBody {
     /// `declared` is the length of the whole file.
     fn new(piece: Piece, declared: Option<u64>) -> Self {
         let missing = declared.map_or(u64::MAX, |bytes| bytes.saturating_sub(piece.offset));
@@ -420,13 +420,13 @@ mod tests {
         assert_eq!(part_bytes(None, 60_000), 256 << 30);
     }
 
-    fn cut(bytes: Option<u64>, declared: Option<u64>) -> Cut {
+    fn cut(bytes: Option<u64>, declared: Option<u64>) -> LimitedBody {
         let pieces: Vec<Result<Bytes, BoxError>> =
             vec![Ok(Bytes::from_static(b"abcde")), Ok(Bytes::new()), Ok(Bytes::from_static(b"f")), Err("gone".into())];
-        Cut::new(Piece::new(10, bytes, futures::stream::iter(pieces).boxed()), declared)
+        LimitedBody::new(Piece::new(10, bytes, futures::stream::iter(pieces).boxed()), declared)
     }
 
-    async fn taken(cut: &mut Cut, bytes_max: u64) -> String {
+    async fn taken(cut: &mut LimitedBody, bytes_max: u64) -> String {
         match cut.next(bytes_max).await {
             Ok(Next::Piece(piece)) => String::from_utf8(piece.to_vec()).unwrap(),
             Ok(Next::BrokenOff(_)) => "broken off".into(),

@@ -25,7 +25,7 @@ const DEVICE: &str = "share link";
 /// An authentic and valid link, whose password was not checked yet.
 pub(super) struct OpenedLink {
     pub actor: Actor,
-    pub standing: LinkWithEntry,
+    pub stored: LinkWithEntry,
 }
 
 /// The access of a visitor who was admitted.
@@ -41,15 +41,15 @@ pub struct LinkAccess {
 impl ShareService {
     /// `unlocked` is the result of `unlock`.
     pub async fn access(&self, token: &str, unlocked: Option<&str>) -> Result<LinkAccess> {
-        let OpenedLink { actor, standing } = self.open(token).await?;
-        let link = standing.link;
+        let OpenedLink { actor, stored } = self.open(token).await?;
+        let link = stored.link;
         if let Some(phc) = &link.password {
             let is_unlocked = |proof| self.key.is_unlocked(link.link, phc, proof, fresh::unix_ms());
             if !unlocked.is_some_and(is_unlocked) {
                 return Err(ShareError::PasswordRequired);
             }
         }
-        let top = standing.entry.ok_or_else(gone)?;
+        let top = stored.entry.ok_or_else(gone)?;
         Ok(LinkAccess { link, top, actor })
     }
 
@@ -57,15 +57,15 @@ impl ShareService {
         let token = self.key.parse(token).ok_or_else(gone)?;
         let principal = self.accounts.principal(token.user).await?.ok_or_else(gone)?;
         let actor = Actor::new(principal, DEVICE.to_owned());
-        let standing = self.drive.link(&actor, token.link).await?.ok_or_else(gone)?;
-        let is_the_one: bool = standing.link.secret_hash.ct_eq(&token.hash()).into();
+        let stored = self.drive.link(&actor, token.link).await?.ok_or_else(gone)?;
+        let is_the_one: bool = stored.link.secret_hash.ct_eq(&token.hash()).into();
         if !is_the_one {
             return Err(gone());
         }
-        if standing.link.expires_ms.is_some_and(|expires_ms| expires_ms <= fresh::unix_ms()) {
+        if stored.link.expires_ms.is_some_and(|expires_ms| expires_ms <= fresh::unix_ms()) {
             return Err(Error::Refused(Refusal::LinkExpired).into());
         }
-        Ok(OpenedLink { actor, standing })
+        Ok(OpenedLink { actor, stored })
     }
 
     /// Returns the entry at a path below the shared one. The empty path is the shared entry itself.

@@ -77,7 +77,7 @@ impl ShareService {
         };
         let limit = limit.clamp(1, PAGE_MAX);
         let page = self.drive.links(actor, entry, after, limit).await?;
-        let links = page.links.into_iter().map(|standing| self.shared(actor, standing)).collect();
+        let links = page.links.into_iter().map(|stored| self.shared(actor, stored)).collect();
         Ok(SharedPage { links, next: page.next })
     }
 
@@ -85,8 +85,8 @@ impl ShareService {
         let update = self.checked(terms).await?;
         self.drive.update_link(actor, link, update).await?;
         audit(actor, "change share link", link);
-        let standing = self.drive.link(actor, link).await?.ok_or(Error::Refused(Refusal::NoSuchLink))?;
-        Ok(self.shared(actor, standing))
+        let stored = self.drive.link(actor, link).await?.ok_or(Error::Refused(Refusal::NoSuchLink))?;
+        Ok(self.shared(actor, stored))
     }
 
     /// Returns the actor's link that the token in a URL belongs to. Does not check whether the link is valid.
@@ -100,10 +100,10 @@ impl ShareService {
         Ok(())
     }
 
-    fn shared(&self, actor: &Actor, standing: LinkWithEntry) -> Shared {
-        let token = self.key.token(actor.principal.user, standing.link.link);
-        let is_the_one = token.hash() == standing.link.secret_hash;
-        Shared { token: is_the_one.then(|| token.into_text()), entry: standing.entry, link: standing.link }
+    fn shared(&self, actor: &Actor, stored: LinkWithEntry) -> Shared {
+        let token = self.key.token(actor.principal.user, stored.link.link);
+        let is_the_one = token.hash() == stored.link.secret_hash;
+        Shared { token: is_the_one.then(|| token.into_text()), entry: stored.entry, link: stored.link }
     }
 
     async fn checked(&self, terms: LinkTerms) -> Result<LinkUpdate> {

@@ -60,8 +60,8 @@ impl ShareService {
         self.drive.set_member(actor, folder, member.id, role).await?;
         audit(actor, "add a member", &member.name, folder);
         let members = self.drive.members(actor, folder).await?;
-        let standing = members.into_iter().find(|(user, _)| *user == member.id);
-        let (_, record) = standing.ok_or(Error::Refused(Refusal::NotAMember))?;
+        let stored = members.into_iter().find(|(user, _)| *user == member.id);
+        let (_, record) = stored.ok_or(Error::Refused(Refusal::NotAMember))?;
         Ok(FolderMember { user: member.name, member: record })
     }
 

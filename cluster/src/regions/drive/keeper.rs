@@ -83,7 +83,7 @@ struct ScheduledDrive {
 }
 
 enum TaskResult {
-    Roster(Result<Vec<FoundDrive>>),
+    Listed(Result<Vec<FoundDrive>>),
     /// Sequence numbers of the drives that are in use.
     Sequences(Vec<(Key, Option<u64>)>),
     Drive(Key, Result<Reconciled>),
@@ -104,7 +104,7 @@ impl DriveKeeper {
                 biased;
                 () = stop.cancelled() => break,
                 Some(ended) = running.join_next() => match ended {
-                    Ok(TaskResult::Roster(found)) => {
+                    Ok(TaskResult::Listed(found)) => {
                         roster_at = Some(Instant::now() + ROSTER_INTERVAL);
                         match found {
                             Ok(found) => update(&mut kept, found),
@@ -136,7 +136,7 @@ impl DriveKeeper {
                 _ = interval.tick() => {
                     if roster_at.take_if(|at| *at <= Instant::now()).is_some() {
                         let keeper = self.clone();
-                        running.spawn(async move { TaskResult::Roster(keeper.roster().await) });
+                        running.spawn(async move { TaskResult::Listed(keeper.list_drives().await) });
                     }
                     if std::mem::take(&mut may_look) {
                         let now = Instant::now();
@@ -154,7 +154,7 @@ impl DriveKeeper {
     }
 
     /// Returns the drives whose group this node leads, for each region that has a counterpart.
-    async fn roster(&self) -> Result<Vec<FoundDrive>> {
+    async fn list_drives(&self) -> Result<Vec<FoundDrive>> {
         let (regions, users) = self.metadata.read(Route::System, followed).await?;
         let users: Vec<UserRecord> =
             users.into_iter().filter(|user| self.metadata.leads(user.id.owner_key())).collect();

@@ -32,7 +32,7 @@ use crate::metadata::tree::twins::{MarkRecord, other_drive_id};
 use crate::metadata::tree::{self, Author, EntryName, RevisionRecord, SessionKind};
 use crate::metadata::upload::{NewPart, PartRecord};
 use crate::metadata::view::MetadataView;
-use crate::regions::drive::scene::read_snapshot;
+use crate::regions::drive::observed_state::read_snapshot;
 use crate::regions::drive::{DriveAccess, NameRules};
 use crate::regions::message::{
     DriveChange, DriveChanged, DriveQuery, DriveSnapshot, DriveUpload, Place, ReplacedFile, UploadSource,
@@ -180,7 +180,7 @@ impl LocalDrive {
                 (below(to.folder, Some(seen)), TreeChange::Move { from, to: path, rename: None })
             }
             DriveChange::StepAside { seen, rival } => {
-                let LiveEntry { parent, name, item, .. } = self.standing(seen).await?;
+                let LiveEntry { parent, name, item, .. } = self.current_entry(seen).await?;
                 let is_folder = matches!(item, LiveItem::Folder { .. });
                 let rename = (self.names.rename)(&name, is_folder, rival.as_deref());
                 let (from, to) = (At::Entry(seen.entry), vec![rename.name(1)]);
@@ -217,7 +217,7 @@ impl LocalDrive {
         (self.names.parse)(&name.name).ok_or_else(refused)
     }
 
-    async fn standing(&self, seen: SeenEntry) -> Planned<LiveEntry> {
+    async fn current_entry(&self, seen: SeenEntry) -> Planned<LiveEntry> {
         match self.read_state(move |view, space| tree::query::whereabouts(view, space, seen.entry)).await? {
             Whereabouts::Live(live) => Ok(live),
             _ => Err(Obstacle::Outdated),

@@ -5,7 +5,7 @@
 use crate::id::EntryId;
 use crate::metadata::tree::query::{LiveEntry, Whereabouts};
 use crate::metadata::tree::twins::{Side, SideEntry, TwinRecord};
-use crate::regions::drive::scene::{Pair, ReconcileState};
+use crate::regions::drive::observed_state::{Pair, ReconcileState};
 use crate::regions::message::Place;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -106,11 +106,11 @@ impl Requirements {
 }
 
 impl ReconcileState {
-    pub fn step(&self, pair: Pair, wish: Requirements) -> Step {
+    pub fn step(&self, pair: Pair, required: Requirements) -> Step {
         let (here, there) = (self.live(Side::Here, pair.here), self.live(Side::There, pair.there));
         let twin = pair.here.and_then(|here| self.twins.get(&here));
         // This is recorded, so that it still applies when the entry is processed later.
-        if let Some((entry, known)) = pair.here.zip(twin).filter(|(_, known)| wish.is_set_back && known.is_sure()) {
+        if let Some((entry, known)) = pair.here.zip(twin).filter(|(_, known)| required.is_set_back && known.is_sure()) {
             match (here, there) {
                 (Some(here), Some(there)) => {
                     let twin = known.unsure(here.changed_seq, there.changed_seq);
@@ -123,9 +123,9 @@ impl ReconcileState {
             }
         }
         match (here, there) {
-            (Some(here), Some(there)) => self.step_of_both(here, there, twin, wish),
-            (Some(here), None) => self.step_of_one(Side::Here, here, pair, twin, wish),
-            (None, Some(there)) => self.step_of_one(Side::There, there, pair, twin, wish),
+            (Some(here), Some(there)) => self.step_of_both(here, there, twin, required),
+            (Some(here), None) => self.step_of_one(Side::Here, here, pair, twin, required),
+            (None, Some(there)) => self.step_of_one(Side::There, there, pair, twin, required),
             (None, None) => self.step_of_none(pair, twin),
         }
     }
@@ -150,7 +150,7 @@ impl ReconcileState {
         live: &LiveEntry,
         pair: Pair,
         twin: Option<&TwinRecord>,
-        wish: Requirements,
+        required: Requirements,
     ) -> Step {
         let (on, absent) = match side {
             Side::Here => (Side::There, pair.there),
@@ -159,7 +159,7 @@ impl ReconcileState {
         let absent = absent.and_then(|entry| self.whereabouts.get(&SideEntry { side: on, entry }));
         if let Some((entry, twin)) = pair.here.zip(twin).filter(|(_, twin)| !self.is_changed(side, live, twin)) {
             return match absent {
-                _ if wish.is_wanted => Step::Note { entry, twin: twin.dormant(), then: FollowUp::LookAgain },
+                _ if required.is_wanted => Step::Note { entry, twin: twin.dormant(), then: FollowUp::LookAgain },
                 // The folder that contains both decides about them.
                 Some(Whereabouts::Buried { parent }) if self.is_twin(on, *parent, live.parent) => Step::Settled,
                 _ => Step::Do(PlannedChange::Remove { on: side, entry: live.clone() }),
@@ -182,11 +182,17 @@ impl ReconcileState {
         }
     }
 
-    fn step_of_both(&self, here: &LiveEntry, there: &LiveEntry, twin: Option<&TwinRecord>, wish: Requirements) -> Step {
+    fn step_of_both(
+        &self,
+        here: &LiveEntry,
+        there: &LiveEntry,
+        twin: Option<&TwinRecord>,
+        required: Requirements,
+    ) -> Step {
         let place = (here.parent, &here.name);
         if self.place_at_home(Side::There, there) != Some(place) {
             let stayed_here = twin.is_some_and(|twin| (twin.parent, &twin.name) == place);
-            let (side, moved, entry) = match stayed_here && !wish.is_at_home {
+            let (side, moved, entry) = match stayed_here && !required.is_at_home {
                 true => (Side::There, there, here),
                 false => (Side::Here, here, there),
             };
@@ -211,7 +217,7 @@ impl ReconcileState {
         let now = twin_of(here, there);
         let then = match twin {
             Some(twin) if *twin == now => return Step::Settled,
-            Some(twin) if twin.is_dormant() && here.is_folder() && !wish.is_set_back => FollowUp::CompareAllBelow,
+            Some(twin) if twin.is_dormant() && here.is_folder() && !required.is_set_back => FollowUp::CompareAllBelow,
             _ => FollowUp::Settled,
         };
         Step::Note { entry: here.entry, twin: now, then }

@@ -21,13 +21,13 @@ use crate::metadata::tree::twins::{
     ComparisonRecord, OtherDriveId, RegionDriveRecord, Side, SideEntry, UnsettledRecord, other_drive_id,
 };
 use crate::regions::drive::DriveAccess;
-use crate::regions::drive::knowledge::{
+use crate::regions::drive::local::LocalDrive;
+use crate::regions::drive::observed_state::{HomeQuery, ReconcileState};
+use crate::regions::drive::plan::Requirements;
+use crate::regions::drive::progress::{
     FOLDERS_MAX, Job, ProgressUpdate, ReceivedChanges, State, Unsettled, compare_pages, folder_query,
 };
-use crate::regions::drive::local::LocalDrive;
-use crate::regions::drive::plan::Requirements;
 use crate::regions::drive::round::{Round, UnsettledEntries, Wanted};
-use crate::regions::drive::scene::{HomeQuery, ReconcileState};
 use crate::regions::drive::transfer::{Transfer, Turn};
 use crate::regions::message::{DriveQuery, DriveSnapshot};
 
@@ -220,9 +220,11 @@ impl Reconciliation<'_> {
             twins_of: left_there.iter().map(|(folder, _)| *folder).collect(),
             ..HomeQuery::default()
         };
-        let scene = self.read_home(state, folders).await?;
-        let (ask_there, ask_here) =
-            (counterpart_query(&scene, Side::Here, left_here), counterpart_query(&scene, Side::There, left_there));
+        let observed = self.read_home(state, folders).await?;
+        let (ask_there, ask_here) = (
+            counterpart_query(&observed, Side::Here, left_here),
+            counterpart_query(&observed, Side::There, left_there),
+        );
         let (there, here) = futures::try_join!(self.there.query(ask_there), self.here.query(ask_here))?;
         let there = there.at.into_iter().flatten().map(SideEntry::there);
         Ok(there.chain(here.at.into_iter().flatten().map(SideEntry::here)).collect())
@@ -262,11 +264,11 @@ impl Reconciliation<'_> {
             if wanted.is_empty() {
                 break;
             }
-            let scene = self.read_both(state, &wanted, quiet.as_ref()).await?;
-            let mut round = Round::plan(&scene, &wanted, quiet.is_some());
+            let observed = self.read_both(state, &wanted, quiet.as_ref()).await?;
+            let mut round = Round::plan(&observed, &wanted, quiet.is_some());
             let transfer = Transfer { here: self.here, there: self.there, region: self.region, turn: state.turn };
             for done in transfer.carry_out(std::mem::take(&mut round.deeds)).await? {
-                round.take(&scene, done);
+                round.take(&observed, done);
             }
             round.end(&left);
             let Round { next, left: left_now, twins, comparisons: found, .. } = round;
@@ -303,15 +305,15 @@ impl Reconciliation<'_> {
             twins_of: of_side(Side::There).collect(),
             ..HomeQuery::default()
         };
-        let mut scene = self.read_home(state, first).await?;
-        let query = scene.query_there(of_side(Side::There), quiet.map(|record| record.there));
+        let mut observed = self.read_home(state, first).await?;
+        let query = observed.query_there(of_side(Side::There), quiet.map(|record| record.there));
         for (query, seen) in self.read_there(query).await? {
-            scene.add_there(&query, seen);
+            observed.add_there(&query, seen);
         }
-        let second = scene.query_home_again(quiet.map(|record| record.here));
+        let second = observed.query_home_again(quiet.map(|record| record.here));
         let more = self.read_home(state, second).await?;
-        scene.extend(more);
-        Ok(scene)
+        observed.extend(more);
+        Ok(observed)
     }
 
     async fn read_home(&self, state: &State<'_>, query: HomeQuery) -> Result<ReconcileState> {
@@ -370,7 +372,7 @@ fn left_places(seen: &DriveSnapshot) -> Vec<(EntryId, String)> {
 }
 
 /// Returns the request for the entries that are at these places of `side` on the other side.
-fn counterpart_query(scene: &ReconcileState, side: Side, places: Vec<(EntryId, String)>) -> DriveQuery {
-    let place = |(entry, key)| Some((scene.counterpart(SideEntry { side, entry })?, key));
+fn counterpart_query(observed: &ReconcileState, side: Side, places: Vec<(EntryId, String)>) -> DriveQuery {
+    let place = |(entry, key)| Some((observed.counterpart(SideEntry { side, entry })?, key));
     DriveQuery { places: places.into_iter().filter_map(place).collect(), ..DriveQuery::default() }
 }

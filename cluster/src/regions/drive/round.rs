@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use crate::id::EntryId;
 use crate::metadata::tree::query::{LiveEntry, Whereabouts};
 use crate::metadata::tree::twins::{ComparisonRecord, Side, SideEntry, TwinRecord, UnsettledRecord};
+use crate::regions::drive::observed_state::{Pair, ReconcileState};
 use crate::regions::drive::plan::{FollowUp, PlannedChange, Requirements, Step, twin_of};
-use crate::regions::drive::scene::{Pair, ReconcileState};
 use crate::regions::drive::transfer::Done;
 use crate::regions::message::DriveChanged;
 
@@ -26,17 +26,17 @@ pub struct Round {
     /// Twins to record.
     pub twins: Vec<(EntryId, Option<TwinRecord>)>,
     pub comparisons: Comparisons,
-    wishes: BTreeMap<Pair, Requirements>,
+    requirements: BTreeMap<Pair, Requirements>,
     /// Pairs that need a folder first.
     waiting: Vec<(Pair, SideEntry)>,
 }
 
 impl Round {
     /// `is_last`: nothing else is left to do, so folders may be deleted.
-    pub fn plan(scene: &ReconcileState, wanted: &Wanted, is_last: bool) -> Self {
-        let (mut round, mut removals) = (Self { wishes: pairs(scene, wanted), ..Self::default() }, Vec::new());
-        for (pair, wish) in round.wishes.clone() {
-            match scene.step(pair, wish) {
+    pub fn plan(observed: &ReconcileState, wanted: &Wanted, is_last: bool) -> Self {
+        let (mut round, mut removals) = (Self { requirements: pairs(observed, wanted), ..Self::default() }, Vec::new());
+        for (pair, required) in round.requirements.clone() {
+            match observed.step(pair, required) {
                 Step::Settled => {}
                 Step::Note { entry, twin, then } => {
                     match then {
@@ -55,12 +55,12 @@ impl Round {
                     }
                     round.twins.push((entry, Some(twin)));
                 }
-                Step::Do(deed) if is_folder_removal(&deed) => removals.push((pair, deed)),
-                Step::Do(deed) => round.deeds.push((pair, deed)),
+                Step::Do(planned) if is_folder_removal(&planned) => removals.push((pair, planned)),
+                Step::Do(planned) => round.deeds.push((pair, planned)),
                 Step::After(folder) => round.waiting.push((pair, folder)),
             }
         }
-        let is_quiet = is_last && !scene.has_news;
+        let is_quiet = is_last && !observed.has_news;
         if is_quiet && round.deeds.is_empty() && round.next.is_empty() && round.waiting.is_empty() {
             round.deeds = removals;
             return round;
@@ -76,12 +76,12 @@ impl Round {
     }
 
     /// Processes the result of a change.
-    pub fn take(&mut self, scene: &ReconcileState, (pair, deed, became): Done) {
+    pub fn take(&mut self, observed: &ReconcileState, (pair, planned, became): Done) {
         let changed = match became {
             Ok(changed) => changed,
             Err(left) => return self.leave(pair, &left),
         };
-        match (deed, changed) {
+        match (planned, changed) {
             (_, DriveChanged::Refused(problem)) => self.leave(pair, &UnsettledRecord::Refused { problem }),
             (PlannedChange::Make { on, from, .. }, DriveChanged::Done { whereabouts: Whereabouts::Live(made), .. }) => {
                 self.twins.push(twins(on, &made, &from));
@@ -99,7 +99,7 @@ impl Round {
             }
             // This is recorded immediately: if the entry returns before the next look, that counts as new.
             (PlannedChange::Remove { .. }, DriveChanged::Done { whereabouts: Whereabouts::Trashed { .. }, .. }) => {
-                self.twins.extend(known(scene, pair).map(|(entry, twin)| (entry, Some(twin.dormant()))));
+                self.twins.extend(known(observed, pair).map(|(entry, twin)| (entry, Some(twin.dormant()))));
             }
             (
                 PlannedChange::StepAside { on, entry, is_leaving },
@@ -107,15 +107,15 @@ impl Round {
             ) => {
                 // The other side's change of this entry is still to be made here, so the new name must not count as a
                 // change.
-                let aside = scene.pair(SideEntry { side: on, entry: entry.entry });
-                let known = known(scene, aside).filter(|_| is_leaving);
+                let aside = observed.pair(SideEntry { side: on, entry: entry.entry });
+                let known = known(observed, aside).filter(|_| is_leaving);
                 self.twins.extend(known.map(|(id, twin)| (id, Some(stepped_aside(twin, &entry, on, now)))));
                 self.keep(pair);
             }
             (PlannedChange::Move { on, .. }, DriveChanged::Circle) => {
                 self.keep(pair);
                 // The entry, or the folder that it was to move into, goes where home has it, whichever side moved it.
-                let here = scene.live(Side::Here, pair.here);
+                let here = observed.live(Side::Here, pair.here);
                 if let Some(here) = here.map(|here| if on == Side::Here { here.entry } else { here.parent }) {
                     self.next.entry(SideEntry::here(here)).or_default().is_at_home = true;
                 }
@@ -146,20 +146,20 @@ impl Round {
     }
 
     fn keep(&mut self, pair: Pair) {
-        let wish = self.wishes.get(&pair).copied().unwrap_or_default();
+        let required = self.requirements.get(&pair).copied().unwrap_or_default();
         for entry in pair.entries() {
-            self.next.entry(entry).or_default().add(wish);
+            self.next.entry(entry).or_default().add(required);
         }
     }
 }
 
-fn is_folder_removal(deed: &PlannedChange) -> bool {
-    matches!(deed, PlannedChange::Remove { entry, .. } if entry.is_folder())
+fn is_folder_removal(planned: &PlannedChange) -> bool {
+    matches!(planned, PlannedChange::Remove { entry, .. } if entry.is_folder())
 }
 
-fn known(scene: &ReconcileState, pair: Pair) -> Option<(EntryId, &TwinRecord)> {
+fn known(observed: &ReconcileState, pair: Pair) -> Option<(EntryId, &TwinRecord)> {
     let entry = pair.here?;
-    Some((entry, scene.twins.get(&entry)?))
+    Some((entry, observed.twins.get(&entry)?))
 }
 
 /// An entry that had changed before still counts as changed.
@@ -180,10 +180,10 @@ fn twins(on: Side, made: &LiveEntry, from: &LiveEntry) -> (EntryId, Option<TwinR
     (here.entry, Some(twin_of(here, there)))
 }
 
-fn pairs(scene: &ReconcileState, wanted: &Wanted) -> BTreeMap<Pair, Requirements> {
+fn pairs(observed: &ReconcileState, wanted: &Wanted) -> BTreeMap<Pair, Requirements> {
     let mut pairs = BTreeMap::<Pair, Requirements>::new();
-    for (entry, wish) in wanted {
-        pairs.entry(scene.pair(*entry)).or_default().add(*wish);
+    for (entry, required) in wanted {
+        pairs.entry(observed.pair(*entry)).or_default().add(*required);
     }
     pairs
 }

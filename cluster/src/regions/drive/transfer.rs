@@ -16,8 +16,8 @@ use crate::metadata::tree::query::{LiveEntry, LiveItem};
 use crate::metadata::tree::twins::{Side, UnsettledRecord};
 use crate::regions::drive::DriveAccess;
 use crate::regions::drive::local::is_own;
+use crate::regions::drive::observed_state::Pair;
 use crate::regions::drive::plan::PlannedChange;
-use crate::regions::drive::scene::Pair;
 use crate::regions::message::{DriveChange, DriveChanged, Place, ReplacedFile, UploadSource};
 
 /// Larger files are sent separately, in pieces that are not sent again after an interruption.
@@ -63,7 +63,7 @@ impl Turn {
 /// A step and its result: the answer of the changed side, or the reason why it was not asked.
 pub type Done = (Pair, PlannedChange, std::result::Result<DriveChanged, UnsettledRecord>);
 
-#[expect(clippy::large_enum_variant, reason = "almost every deed is a change")]
+#[expect(clippy::large_enum_variant, reason = "almost every step is a change")]
 enum Prepared {
     Change(DriveChange),
     /// The file has changed since it was looked at.
@@ -81,28 +81,28 @@ impl Transfer<'_> {
 
     /// All steps must be for the same side.
     async fn carry_out_batch(&self, deeds: Vec<(Pair, PlannedChange)>) -> Result<Vec<Done>> {
-        let Some(on) = deeds.first().map(|(_, deed)| deed.on()) else { return Ok(Vec::new()) };
-        let preparing: Vec<BoxFuture<'_, _>> = deeds.iter().map(|(_, deed)| self.prepare(deed).boxed()).collect();
+        let Some(on) = deeds.first().map(|(_, planned)| planned.on()) else { return Ok(Vec::new()) };
+        let preparing: Vec<BoxFuture<'_, _>> = deeds.iter().map(|(_, planned)| self.prepare(planned).boxed()).collect();
         let prepared: Vec<Prepared> = stream::iter(preparing).buffered(READS_AT_ONCE_MAX).try_collect().await?;
         let (mut changes, mut done) = (Vec::new(), Vec::new());
-        for ((pair, deed), prepared) in deeds.into_iter().zip(prepared) {
+        for ((pair, planned), prepared) in deeds.into_iter().zip(prepared) {
             match prepared {
-                Prepared::Change(change) => changes.push(((pair, deed), change)),
-                Prepared::Outdated => done.push((pair, deed, Ok(DriveChanged::Outdated))),
-                Prepared::Left(why) => done.push((pair, deed, Err(why))),
+                Prepared::Change(change) => changes.push(((pair, planned), change)),
+                Prepared::Outdated => done.push((pair, planned, Ok(DriveChanged::Outdated))),
+                Prepared::Left(why) => done.push((pair, planned, Err(why))),
             }
         }
         if !changes.is_empty() {
             let (deeds, changes): (Vec<_>, Vec<_>) = changes.into_iter().unzip();
             let mut changed = self.side(on).change(changes).await?.into_iter();
-            let with_results = |(pair, deed)| (pair, deed, Ok(changed.next().unwrap_or(DriveChanged::Outdated)));
+            let with_results = |(pair, planned)| (pair, planned, Ok(changed.next().unwrap_or(DriveChanged::Outdated)));
             done.extend(deeds.into_iter().map(with_results));
         }
         Ok(done)
     }
 
-    async fn prepare(&self, deed: &PlannedChange) -> Result<Prepared> {
-        Ok(Prepared::Change(match deed.clone() {
+    async fn prepare(&self, planned: &PlannedChange) -> Result<Prepared> {
+        Ok(Prepared::Change(match planned.clone() {
             PlannedChange::Make { at, from, .. } if from.is_folder() => DriveChange::MakeFolder { at },
             PlannedChange::Make { on, at, from } => return self.prepare_file(on, at, None, from).await,
             PlannedChange::Write { on, over, from, has_rival } => {
@@ -184,15 +184,15 @@ impl Transfer<'_> {
 /// Splits the steps into calls. Each call is for one side and has a limited size. Large files get a call of their own.
 fn batches(deeds: Vec<(Pair, PlannedChange)>) -> Vec<Vec<(Pair, PlannedChange)>> {
     let (mut here, mut there) = (Batcher::default(), Batcher::default());
-    for (pair, deed) in deeds {
-        let bytes = match &deed {
+    for (pair, planned) in deeds {
+        let bytes = match &planned {
             PlannedChange::Make { from: LiveEntry { item: LiveItem::File { bytes, .. }, .. }, .. }
             | PlannedChange::Write { from: LiveEntry { item: LiveItem::File { bytes, .. }, .. }, .. } => *bytes,
             _ => 0,
         };
-        match deed.on() {
-            Side::Here => here.add(pair, deed, bytes),
-            Side::There => there.add(pair, deed, bytes),
+        match planned.on() {
+            Side::Here => here.add(pair, planned, bytes),
+            Side::There => there.add(pair, planned, bytes),
         }
     }
     here.batches.into_iter().chain(there.batches).collect()
@@ -205,15 +205,15 @@ struct Batcher {
 }
 
 impl Batcher {
-    fn add(&mut self, pair: Pair, deed: PlannedChange, bytes: u64) {
+    fn add(&mut self, pair: Pair, planned: PlannedChange, bytes: u64) {
         let fits = |batch: &&mut Vec<_>| batch.len() < BATCH_CHANGES_MAX && self.bytes + bytes <= BATCH_BYTES_MAX;
         match self.batches.last_mut().filter(fits) {
             Some(batch) => {
-                batch.push((pair, deed));
+                batch.push((pair, planned));
                 self.bytes += bytes;
             }
             None => {
-                self.batches.push(vec![(pair, deed)]);
+                self.batches.push(vec![(pair, planned)]);
                 self.bytes = bytes;
             }
         }

@@ -19,9 +19,9 @@ use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::replication::source::Source;
 use crate::metadata::replication::{self, Destination, OutboxRecord, RefillOutbox, SettleOutbox, Settled, Settlement};
 use crate::metadata::view::MetadataView;
+use crate::regions::sender::bucket_list::MirroredBucket;
+use crate::regions::sender::bucket_state::{Backlog, BucketState};
 use crate::regions::sender::delivery::{Delivery, DeliveryResult, SMALL_BYTES_MAX};
-use crate::regions::sender::roster::MirroredBucket;
-use crate::regions::sender::standing::{Backlog, BucketState};
 use crate::regions::sender::{Place, RegionSender};
 
 /// Rows that are read together, and settled by one command.
@@ -33,7 +33,7 @@ const REFILLED_AT_ONCE: u32 = 500;
 pub struct Recipient<'a> {
     pub sender: &'a RegionSender,
     pub place: Place,
-    pub standing: &'a BucketState,
+    pub bucket_state: &'a BucketState,
     pub backlog: &'a Backlog,
 }
 
@@ -60,15 +60,15 @@ impl Recipient<'_> {
         let Some(mirrored) = self.mirrored() else { return };
         if self.sender.settings.send(&*self.sender.link, mirrored).await {
             // The missing bucket may have been the reason for earlier refusals.
-            self.sender.patience.goes_on(self.place);
+            self.sender.backoff.goes_on(self.place);
         }
     }
 
     fn mirrored(&self) -> Option<MirroredBucket<'_>> {
         let destination = self.backlog.destination.as_ref()?;
-        let agreement = *self.standing.owner.settings_to.get(&destination.region)?;
-        let BucketState { owner, bucket, settings, .. } = self.standing;
-        (!self.standing.is_paused(self.backlog)).then_some(MirroredBucket {
+        let agreement = *self.bucket_state.owner.settings_to.get(&destination.region)?;
+        let BucketState { owner, bucket, settings, .. } = self.bucket_state;
+        (!self.bucket_state.is_paused(self.backlog)).then_some(MirroredBucket {
             place: self.place,
             owner_name: &owner.name,
             location: &bucket.location,
@@ -80,23 +80,23 @@ impl Recipient<'_> {
 
     /// Returns whether an attempt makes sense.
     pub async fn is_due(&self) -> Result<bool> {
-        if self.standing.is_paused(self.backlog) {
+        if self.bucket_state.is_paused(self.backlog) {
             // Replication continues as soon as the operator resumes the region.
-            self.sender.patience.goes_on(self.place);
+            self.sender.backoff.goes_on(self.place);
             self.settle(Vec::new(), format!("the region `{}` is paused", self.backlog.region())).await?;
             return Ok(false);
         }
-        let patience = &self.sender.patience;
-        if patience.is_asked(self.place)
+        let backoff = &self.sender.backoff;
+        if backoff.is_asked(self.place)
             && let Some(destination) = self.backlog.destination.as_ref().filter(|known| !known.region.is_empty())
         {
             let answers = self.delivery(destination).is_answered().await;
-            patience.hear(self.place, answers);
+            backoff.hear(self.place, answers);
             if !answers {
                 return Ok(false);
             }
         }
-        Ok(patience.is_due(self.place))
+        Ok(backoff.is_due(self.place))
     }
 
     /// Reads the rows after clock `after`.
@@ -138,12 +138,12 @@ impl Recipient<'_> {
             None => (rows.iter().map(|(clock, _)| self.settled(*clock, Settlement::Dropped)).collect(), None),
         };
         if !settled.is_empty() {
-            self.sender.patience.goes_on(self.place);
-            self.sender.patience.forget(self.place, settled.iter().map(|settled| settled.clock));
+            self.sender.backoff.goes_on(self.place);
+            self.sender.backoff.forget(self.place, settled.iter().map(|settled| settled.clock));
         }
         let is_taken = refusal.is_none();
         if !is_taken {
-            self.sender.patience.pause(self.place);
+            self.sender.backoff.pause(self.place);
         }
         self.settle(settled, refusal.map(|refusal| self.with_settings_refusal(refusal)).unwrap_or_default()).await?;
         Ok(is_taken)
@@ -153,9 +153,9 @@ impl Recipient<'_> {
         Delivery {
             sender: self.sender,
             owner: self.owner(),
-            owner_name: &self.standing.owner.name,
+            owner_name: &self.bucket_state.owner.name,
             source: self.place.0.1,
-            source_name: &self.standing.bucket.name,
+            source_name: &self.bucket_state.bucket.name,
             destination,
         }
     }
@@ -175,7 +175,7 @@ impl Recipient<'_> {
                 DeliveryResult::Delivered => done.push(self.settled(clock, Settlement::Delivered)),
                 DeliveryResult::Failed(reason) => {
                     tracing::warn!(bucket = delivery.source_name, reason, "a version could not be replicated");
-                    if self.sender.patience.fails(self.place, clock) {
+                    if self.sender.backoff.fails(self.place, clock) {
                         done.push(self.settled(clock, Settlement::GivenUp { reason }));
                     }
                 }
@@ -349,46 +349,46 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn pauses_grow_to_their_limit_and_end_with_a_success() {
-        let (patience, place) = (Backoff::default(), ((UserId(1), BucketId(1)), DestinationId(1)));
+        let (backoff, place) = (Backoff::default(), ((UserId(1), BucketId(1)), DestinationId(1)));
         let mut lengths = Vec::new();
         for _ in 0..6 {
-            patience.pause(place);
-            patience.pause(place);
+            backoff.pause(place);
+            backoff.pause(place);
             let begun = Instant::now();
-            while !patience.is_due(place) {
+            while !backoff.is_due(place) {
                 tokio::time::advance(Duration::from_secs(1)).await;
             }
             lengths.push(begun.elapsed().as_secs());
         }
         assert_eq!(lengths, [1, 2, 4, 8, 15, 15]);
-        patience.pause(place);
-        patience.goes_on(place);
-        assert!(patience.is_due(place));
+        backoff.pause(place);
+        backoff.goes_on(place);
+        assert!(backoff.is_due(place));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_region_that_is_back_is_not_left_alone_any_longer() {
-        let (patience, place) = (Backoff::default(), ((UserId(1), BucketId(1)), DestinationId(1)));
-        assert!(!patience.is_asked(place));
-        patience.pause(place);
-        patience.hear(place, true);
-        assert!(!patience.is_asked(place) && !patience.is_due(place), "it answers, but accepts nothing");
+        let (backoff, place) = (Backoff::default(), ((UserId(1), BucketId(1)), DestinationId(1)));
+        assert!(!backoff.is_asked(place));
+        backoff.pause(place);
+        backoff.hear(place, true);
+        assert!(!backoff.is_asked(place) && !backoff.is_due(place), "it answers, but accepts nothing");
         tokio::time::advance(PAUSE_MIN).await;
-        patience.pause(place);
+        backoff.pause(place);
         for _ in 0..3 {
-            assert!(patience.is_asked(place));
-            patience.hear(place, false);
+            assert!(backoff.is_asked(place));
+            backoff.hear(place, false);
         }
-        assert!(!patience.is_due(place));
-        patience.hear(place, true);
-        assert!(patience.is_due(place));
+        assert!(!backoff.is_due(place));
+        backoff.hear(place, true);
+        assert!(backoff.is_due(place));
     }
 
     #[test]
     fn a_version_is_given_up_after_its_last_attempt_and_another_one_is_not() {
-        let (patience, place) = (Backoff::default(), ((UserId(1), BucketId(1)), DestinationId(1)));
-        let given_up: Vec<bool> = (0..ATTEMPTS_MAX).map(|_| patience.fails(place, 7)).collect();
+        let (backoff, place) = (Backoff::default(), ((UserId(1), BucketId(1)), DestinationId(1)));
+        let given_up: Vec<bool> = (0..ATTEMPTS_MAX).map(|_| backoff.fails(place, 7)).collect();
         assert_eq!(given_up.iter().position(|given_up| *given_up), Some(ATTEMPTS_MAX as usize - 1));
-        assert!(!patience.fails(place, 8));
+        assert!(!backoff.fails(place, 8));
     }
 }

@@ -15,9 +15,9 @@ use crate::metadata::replication::source::Source;
 use crate::regions::comparison::NamedVersion;
 use crate::regions::link::{CallPermits, RegionMethod};
 use crate::regions::message::{FindVersions, VersionsFound};
+use crate::regions::sender::bucket_state::BucketState;
 use crate::regions::sender::delivery::{Delivery, SMALL_BYTES_MAX};
 use crate::regions::sender::recipient::Recipient;
-use crate::regions::sender::standing::BucketState;
 use crate::regions::sender::tasks::SenderTask;
 use crate::regions::sender::{Place, RegionSender};
 
@@ -66,8 +66,8 @@ impl Rows {
     }
 
     async fn take_turn(&self, permits: &CallPermits) -> Result<bool> {
-        let Some(standing) = BucketState::read(&self.sender, self.place.0).await? else { return Ok(false) };
-        let Some(recipient) = self.recipient(&standing) else { return Ok(false) };
+        let Some(bucket_state) = BucketState::read(&self.sender, self.place.0).await? else { return Ok(false) };
+        let Some(recipient) = self.recipient(&bucket_state) else { return Ok(false) };
         recipient.match_settings().await;
         if !recipient.backlog.is_lacking() || !recipient.is_due().await? {
             return Ok(false);
@@ -136,8 +136,8 @@ impl Rows {
     }
 
     async fn try_to_send_large(&self, clock: u64) -> Result<()> {
-        let Some(standing) = BucketState::read(&self.sender, self.place.0).await? else { return Ok(()) };
-        let Some(recipient) = self.recipient(&standing) else { return Ok(()) };
+        let Some(bucket_state) = BucketState::read(&self.sender, self.place.0).await? else { return Ok(()) };
+        let Some(recipient) = self.recipient(&bucket_state) else { return Ok(()) };
         // Otherwise a later turn finds the row again.
         if recipient.is_due().await? {
             recipient.take(recipient.row(clock).await?).await?;
@@ -145,9 +145,9 @@ impl Rows {
         Ok(())
     }
 
-    fn recipient<'a>(&'a self, standing: &'a BucketState) -> Option<Recipient<'a>> {
-        let backlog = standing.destinations.get(&self.place.1)?;
-        Some(Recipient { sender: &self.sender, place: self.place, standing, backlog })
+    fn recipient<'a>(&'a self, bucket_state: &'a BucketState) -> Option<Recipient<'a>> {
+        let backlog = bucket_state.destinations.get(&self.place.1)?;
+        Some(Recipient { sender: &self.sender, place: self.place, bucket_state, backlog })
     }
 
     fn warn(&self, error: &crate::error::Error) {

@@ -101,11 +101,11 @@ impl Disk {
             rename(new, &target, RenameFlags::NOREPLACE)?;
             return placed(&target.symlink_metadata()?);
         };
-        let standing = target.symlink_metadata().map_err(|_| Changed)?;
-        if stamp(&standing) != *old {
+        let existing = target.symlink_metadata().map_err(|_| Changed)?;
+        if stamp(&existing) != *old {
             return Err(Changed.into());
         }
-        std::fs::set_permissions(new, standing.permissions())?;
+        std::fs::set_permissions(new, existing.permissions())?;
         self.exchange(new, &target, path, old)?;
         placed(&target.symlink_metadata()?)
     }

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use futures::StreamExt;
 
-use super::carry_out::OperationContext;
 use super::disk::{Changed, Disk};
+use super::execute::OperationContext;
 use super::plan::{Action, Operation, groups, plan};
 use super::remote::RemoteTree;
 use super::scan::scan;
@@ -124,7 +124,7 @@ impl Engine {
                 outcome.is_settled = !is_busy;
                 return Ok(outcome);
             }
-            let done = self.carry_out(operations, &mut outcome).await?;
+            let done = self.execute(operations, &mut outcome).await?;
             idle_rounds = if done == 0 { idle_rounds + 1 } else { 0 };
             if idle_rounds == IDLE_ROUNDS_MAX {
                 break;
@@ -150,11 +150,11 @@ impl Engine {
     }
 
     /// Carries out the operations group by group. Returns how many of them succeeded.
-    async fn carry_out(&mut self, operations: Vec<Operation>, outcome: &mut Outcome) -> Result<usize> {
+    async fn execute(&mut self, operations: Vec<Operation>, outcome: &mut Outcome) -> Result<usize> {
         let (all, mut done, mut line) = (operations.len() as u64, 0, Line::default());
         for group in groups(operations) {
             let carried = self
-                .carry_out_group(group, &mut |operation, trees, result| match result {
+                .execute_group(group, &mut |operation, trees, result| match result {
                     Ok(()) => {
                         outcome.counts.count(operation, trees);
                         done += 1;
@@ -180,7 +180,7 @@ impl Engine {
         Ok(usize::try_from(done)?)
     }
 
-    async fn carry_out_group(
+    async fn execute_group(
         &self,
         group: Vec<Operation>,
         tell: &mut impl FnMut(&Operation, &Trees, Result<(), &anyhow::Error>),
@@ -194,7 +194,7 @@ impl Engine {
         };
         let context = &context;
         let carried = futures::stream::iter(group)
-            .map(|operation| async move { (context.carry_out(&operation).await, operation) })
+            .map(|operation| async move { (context.execute(&operation).await, operation) })
             .buffer_unordered(FILES_MAX);
         let mut carried = std::pin::pin!(carried);
         let (mut all, mut new) = (OperationResults::default(), Vec::new());

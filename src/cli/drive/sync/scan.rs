@@ -12,7 +12,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result};
 use glob::{MatchOptions, Pattern, PatternError};
 
-use crate::cli::drive::steady::HashedFile;
+use crate::cli::drive::hashed_file::HashedFile;
 use crate::cli::drive::sync::disk::HIDDEN;
 use crate::cli::drive::sync::tree::{
     Identity, Local, LocalFile, LocalItem, SECOND_NS, Stamp, Synced, Tree, Trees, ancestors, key,

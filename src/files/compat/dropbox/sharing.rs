@@ -104,11 +104,11 @@ pub async fn list(
     let listed = api.shares().list(&actor, of, after, PAGE_LINKS).await;
     let page = listed.map_err(DriveError::from).map_err(lookup("path"))?;
     // A link to an entry in the trash has no metadata, and works again when the entry is restored.
-    let standing = page.links.iter().filter(|shared| {
+    let existing = page.links.iter().filter(|shared| {
         let entry = shared.entry.as_ref();
         entry.is_some_and(|entry| leads_to.as_ref().is_none_or(|path| is_within(path, &entry.path)))
     });
-    let shown: Vec<Value> = standing.map(|shared| link_metadata(shared, &origin)).collect();
+    let shown: Vec<Value> = existing.map(|shared| link_metadata(shared, &origin)).collect();
     let mut answer = json!({ "links": shown, "has_more": page.next.is_some() });
     if let Some(next) = page.next {
         answer["cursor"] = json!(links::id_text(next));

@@ -71,8 +71,8 @@ struct Change {
 }
 
 impl Change {
-    fn new(standing: EntryState) -> Self {
-        let (entry, file) = match standing {
+    fn new(existing: EntryState) -> Self {
+        let (entry, file) = match existing {
             EntryState::There { entry, parent } => (entry.record.id, Some(GoogleFile::new(&entry, Some(parent)))),
             EntryState::Trashed(item) => (item.entry.id, Some(GoogleFile::in_trash(&item))),
             EntryState::Gone(entry) => (entry, None),
@@ -90,6 +90,6 @@ pub async fn list(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive, uri: U
     let next = api.cursors().seal(actor.principal.user, &page.next);
     let (next_page_token, new_start_page_token) = if page.has_more { (Some(next), None) } else { (None, Some(next)) };
     let with_removed = asked.include_removed.unwrap_or(true);
-    let changes = page.standings.into_iter().map(Change::new).filter(|change| with_removed || !change.removed);
+    let changes = page.states.into_iter().map(Change::new).filter(|change| with_removed || !change.removed);
     Ok(Json(ChangeList { kind: "drive#changeList", changes: changes.collect(), next_page_token, new_start_page_token }))
 }

@@ -118,7 +118,7 @@ pub async fn update(
 
 /// An entry that is not in the trash, and its parent folder.
 pub async fn live_entry(api: &DriveApi, actor: &Actor, id: EntryId) -> Result<(Entry, EntryId)> {
-    match api.drive().standing(actor, id).await? {
+    match api.drive().entry_state(actor, id).await? {
         EntryState::There { entry, parent } => Ok((entry, parent)),
         EntryState::Trashed(_) | EntryState::Gone(_) => Err(Error::Refused(Refusal::NoSuchEntry).into()),
     }

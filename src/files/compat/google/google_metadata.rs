@@ -51,11 +51,11 @@ impl GoogleMetadata {
         Ok(())
     }
 
-    /// Adds the parents in the query of an update. `standing`: the folder that the file is in.
-    pub fn relocate(&mut self, asked: &UpdateQuery, standing: EntryId) -> Result<()> {
+    /// Adds the parents in the query of an update. `existing`: the folder that the file is in.
+    pub fn relocate(&mut self, asked: &UpdateQuery, existing: EntryId) -> Result<()> {
         self.parents.extend(ids(asked.add_parents.as_ref()).map(str::to_owned));
         self.check()?;
-        let leaves = ids(asked.remove_parents.as_ref()).any(|id| entry_id(id).is_ok_and(|id| id == standing));
+        let leaves = ids(asked.remove_parents.as_ref()).any(|id| entry_id(id).is_ok_and(|id| id == existing));
         if leaves && self.parents.is_empty() && self.path.is_none() {
             return Err(DriveError::invalid("a file must be in a folder: name the new one in `addParents`").into());
         }
@@ -64,8 +64,8 @@ impl GoogleMetadata {
 
     /// Type and modification time can only be changed together with the contents. The same values as before are
     /// accepted.
-    pub fn check_contents_stay(&self, standing: &Entry) -> Result<()> {
-        let shown = GoogleFile::new(standing, None);
+    pub fn check_contents_stay(&self, existing: &Entry) -> Result<()> {
+        let shown = GoogleFile::new(existing, None);
         let not_alone = |what: &str| {
             let message = format!("`{what}` can only be changed together with the contents: see docs/files/clients.md");
             Err(DriveError::new(StatusCode::NOT_IMPLEMENTED, "not_implemented", message).into())
@@ -88,12 +88,12 @@ impl GoogleMetadata {
         }
     }
 
-    /// The requested path of the file. `standing`: the entry, if it exists.
-    pub async fn path(&self, api: &DriveApi, actor: &Actor, standing: Option<&Entry>) -> Result<String> {
+    /// The requested path of the file. `existing`: the entry, if it exists.
+    pub async fn path(&self, api: &DriveApi, actor: &Actor, existing: Option<&Entry>) -> Result<String> {
         if let Some(path) = &self.path {
             return Ok(path.clone());
         }
-        let (parent, name) = match standing.and_then(|entry| entry.path.rsplit_once('/')) {
+        let (parent, name) = match existing.and_then(|entry| entry.path.rsplit_once('/')) {
             Some((parent, name)) => (parent.to_owned(), name.to_owned()),
             None => (String::new(), "Untitled".to_owned()),
         };

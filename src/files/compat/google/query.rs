@@ -98,7 +98,7 @@ impl FileQuery {
 }
 
 fn set<T: PartialEq>(field: &mut Option<T>, value: T, contradiction: &str) -> Result<(), String> {
-    let is_other = field.as_ref().is_some_and(|standing| *standing != value);
+    let is_other = field.as_ref().is_some_and(|existing| *existing != value);
     *field = Some(value);
     if is_other { Err(contradiction.to_owned()) } else { Ok(()) }
 }

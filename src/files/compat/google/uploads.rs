@@ -52,21 +52,21 @@ pub async fn update(
 ) -> Result<Response> {
     let (head, body) = request.into_parts();
     let asked: UpdateQuery = argument::query("files.update", &head.uri)?;
-    let (standing, parent) = live_entry(&api, &actor, entry_id(&id)?).await?;
+    let (existing, parent) = live_entry(&api, &actor, entry_id(&id)?).await?;
     let (mut metadata, sent) = receive(&head, body).await?;
     metadata.relocate(&asked, parent)?;
     // Do this before the contents arrive, to refuse an impossible request at once.
-    let path = metadata.path(&api, &actor, Some(&standing)).await?;
+    let path = metadata.path(&api, &actor, Some(&existing)).await?;
     match sent {
         None => {
-            let moves_to = Some(path).filter(|path| *path != standing.path);
-            let revises = Some(Revised { entry: standing.record.id, path: standing.path });
+            let moves_to = Some(path).filter(|path| *path != existing.path);
+            let revises = Some(Revised { entry: existing.record.id, path: existing.path });
             let sessions = Sessions { revises, ..BEGUN };
             Ok(upload::begin(&api, &actor, &head, &metadata.of_revision(moves_to), sessions).await?)
         }
         Some(sent) => {
-            let file = metadata.of_revision(Some(standing.path));
-            let stored = upload::store(&api, &actor, &file, Some(standing.record.id), sent).await?;
+            let file = metadata.of_revision(Some(existing.path));
+            let stored = upload::store(&api, &actor, &file, Some(existing.record.id), sent).await?;
             // The file may have been moved meanwhile. It stays in that folder unless the request names one.
             let path = metadata.path(&api, &actor, Some(&stored)).await?;
             Ok(shown(&put_in_place(&api, &actor, stored, &path).await?))
@@ -94,10 +94,10 @@ pub async fn resume(
 
 /// Moves the file once. A client that repeats its request, because the response was lost, must not undo a later move.
 async fn put_once(api: &DriveApi, actor: &Actor, finished: Entry, path: &str) -> Result<Entry> {
-    let standing = api.drive().entry(actor, At::Entry(finished.record.id)).await?;
-    match standing.path == finished.path {
-        true => put_in_place(api, actor, standing, path).await,
-        false => Ok(standing),
+    let existing = api.drive().entry(actor, At::Entry(finished.record.id)).await?;
+    match existing.path == finished.path {
+        true => put_in_place(api, actor, existing, path).await,
+        false => Ok(existing),
     }
 }
 

@@ -8,13 +8,13 @@ use crate::cli::drive::sync::tree::{Identity, Local, Remote, Trees, ancestors, i
 
 /// Plans the moves that were made in the drive. Local moves are planned only if there are none.
 pub(super) fn plan(trees: &Trees) -> Vec<Operation> {
-    let here = Follower { folder: local_folder, is_taken: is_taken_here, make: Action::MakeLocal };
-    let operations = here.follow(trees, moved_there(trees), |to| Action::MoveLocal { to });
+    let here = TargetSide { folder: local_folder, is_taken: is_taken_here, make: Action::MakeLocal };
+    let operations = here.repeat_moves(trees, moved_there(trees), |to| Action::MoveLocal { to });
     if !operations.is_empty() {
         return operations;
     }
-    let there = Follower { folder: remote_folder, is_taken: is_taken_there, make: Action::MakeRemote };
-    there.follow(trees, moved_here(trees), |to| Action::MoveRemote { to })
+    let there = TargetSide { folder: remote_folder, is_taken: is_taken_there, make: Action::MakeRemote };
+    there.repeat_moves(trees, moved_here(trees), |to| Action::MoveRemote { to })
 }
 
 struct Moved {
@@ -24,15 +24,15 @@ struct Moved {
 }
 
 /// The side on which a move has to be repeated.
-struct Follower {
+struct TargetSide {
     /// Returns the path of the folder with this key, if it exists on this side.
     folder: fn(&Trees, &str) -> Option<String>,
     is_taken: fn(&Trees, &str) -> bool,
     make: Action,
 }
 
-impl Follower {
-    fn follow(&self, trees: &Trees, moved: Vec<Moved>, action: fn(String) -> Action) -> Vec<Operation> {
+impl TargetSide {
+    fn repeat_moves(&self, trees: &Trees, moved: Vec<Moved>, action: fn(String) -> Action) -> Vec<Operation> {
         let targets: BTreeSet<String> = moved.iter().map(|moved| key(&moved.to)).collect();
         let mut sources: BTreeSet<String> = BTreeSet::new();
         let (mut folders, mut moves) = (BTreeSet::new(), Vec::new());

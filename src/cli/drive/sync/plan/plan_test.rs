@@ -52,21 +52,21 @@ impl Drive {
 
     /// `over`: as of `update`; else as of `add`.
     fn put(&mut self, path: &str, hash: &str, over: Option<&str>) -> Option<Remote> {
-        let standing = self.entries.get(&key(path)).cloned();
-        let head = standing.as_ref().and_then(Remote::file);
+        let existing = self.entries.get(&key(path)).cloned();
+        let head = existing.as_ref().and_then(Remote::file);
         let is_same = head.is_some_and(|file| file.hash.as_deref() == Some(hash));
         let is_expected = match over {
             Some(rev) => head.is_some_and(|file| file.rev == rev),
-            None => standing.is_none(),
+            None => existing.is_none(),
         };
         if is_same {
-            return standing;
+            return existing;
         }
         if !is_expected {
             return None;
         }
         self.make_parents(path)?;
-        let (rev, id) = (self.next(), standing.map_or_else(|| self.next(), |standing| standing.id));
+        let (rev, id) = (self.next(), existing.map_or_else(|| self.next(), |existing| existing.id));
         self.kept.insert(hash.to_owned());
         let file = RemoteFile { rev, bytes: 1, hash: Some(hash.to_owned()), date: None };
         let entry = Remote { path: path.to_owned(), id, item: RemoteItem::File(file) };
@@ -359,13 +359,13 @@ impl World {
                     let node = Node { inode: fresh * 100 + at as u64, contents: None };
                     disk.entry(parent).or_insert(node);
                 }
-                let standing = disk.get(&path).cloned();
-                if standing.as_ref().is_some_and(|node| node.contents.is_none()) {
+                let existing = disk.get(&path).cloned();
+                if existing.as_ref().is_some_and(|node| node.contents.is_none()) {
                     return;
                 }
-                self.given_up.extend(standing.as_ref().and_then(|node| node.contents));
+                self.given_up.extend(existing.as_ref().and_then(|node| node.contents));
                 // As editors do: written in place, or put in the place of the old one.
-                let inode = standing.filter(|_| !anew).map_or(fresh * 100 + 99, |node| node.inode);
+                let inode = existing.filter(|_| !anew).map_or(fresh * 100 + 99, |node| node.inode);
                 self.written.insert(fresh as Contents);
                 disk.insert(path, Node { inode, contents: Some(fresh as Contents) });
             }

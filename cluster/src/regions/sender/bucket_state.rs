@@ -16,8 +16,8 @@ use crate::metadata::region::MirroredSettings;
 use crate::metadata::replication::{self, Destination, DestinationId, OutboxCounts, ReplicationRecord};
 use crate::metadata::system_change::SystemChange;
 use crate::metadata::view::{MetadataView, record};
+use crate::regions::sender::bucket_list::{BucketList, Owner};
 use crate::regions::sender::recipient::Recipient;
-use crate::regions::sender::roster::{Owner, Roster};
 use crate::regions::sender::rows::Rows;
 use crate::regions::sender::tasks::SenderTask;
 use crate::regions::sender::{Bucket, RegionSender};
@@ -27,7 +27,7 @@ pub struct BucketState {
     pub settings: MirroredSettings,
     pub owner: Arc<Owner>,
     pub destinations: BTreeMap<DestinationId, Backlog>,
-    roster: Arc<Roster>,
+    bucket_list: Arc<BucketList>,
 }
 
 /// A destination, and the changes that it lacks.
@@ -42,7 +42,7 @@ pub struct Backlog {
 impl BucketState {
     /// Returns `None` if the bucket was deleted.
     pub async fn read(sender: &RegionSender, (user, bucket): Bucket) -> Result<Option<Self>> {
-        let (owner, roster) = (user.owner_key(), sender.roster());
+        let (owner, bucket_list) = (user.owner_key(), sender.bucket_list());
         let read = move |view: &dyn MetadataView| {
             let Some(record) = bucket::query::bucket_by_id(view, owner, bucket)? else {
                 return Ok(None);
@@ -56,8 +56,8 @@ impl BucketState {
             Ok(Some((record, settings, destinations(view, BucketSpace::new(owner, bucket))?)))
         };
         let found = sender.metadata.read(Route::Owner(owner), read).await?;
-        let owner = roster.owners.get(&user).cloned().unwrap_or_default();
-        Ok(found.map(|(bucket, settings, destinations)| Self { bucket, settings, owner, destinations, roster }))
+        let owner = bucket_list.owners.get(&user).cloned().unwrap_or_default();
+        Ok(found.map(|(bucket, settings, destinations)| Self { bucket, settings, owner, destinations, bucket_list }))
     }
 
     pub fn lags(&self, (user, bucket): Bucket, now_ms: u64) -> Vec<Lag> {
@@ -72,7 +72,7 @@ impl BucketState {
 
     /// Returns whether an operator has paused the region.
     pub fn is_paused(&self, backlog: &Backlog) -> bool {
-        self.roster.paused_regions.contains(backlog.region())
+        self.bucket_list.paused_regions.contains(backlog.region())
     }
 }
 
@@ -171,19 +171,19 @@ impl Outbox {
     }
 
     async fn try_to_look(&self) -> Result<()> {
-        let Some(standing) = BucketState::read(&self.sender, self.bucket).await? else {
+        let Some(bucket_state) = BucketState::read(&self.sender, self.bucket).await? else {
             // The bucket was deleted, and its number is never reused.
             let (user, bucket) = self.bucket;
             let unmark = Change::System(SystemChange::UnmarkReplicated { user, bucket });
             return self.sender.metadata.commit(unmark).await.map(drop);
         };
-        self.sender.lags.observe(self.bucket, standing.lags(self.bucket, self.sender.metadata.now_ms()));
-        for (number, backlog) in &standing.destinations {
+        self.sender.lags.observe(self.bucket, bucket_state.lags(self.bucket, self.sender.metadata.now_ms()));
+        for (number, backlog) in &bucket_state.destinations {
             let place = (self.bucket, *number);
-            if backlog.destination.is_none() || standing.is_paused(backlog) {
+            if backlog.destination.is_none() || bucket_state.is_paused(backlog) {
                 self.sender.tasks.end(|task| matches!(task, SenderTask::Large(of, _) if *of == place));
             }
-            let recipient = Recipient { sender: &self.sender, place, standing: &standing, backlog };
+            let recipient = Recipient { sender: &self.sender, place, bucket_state: &bucket_state, backlog };
             if backlog.is_lacking() || !recipient.has_settings() {
                 let rows = Rows { sender: self.sender.clone(), place, region: backlog.region().to_owned() };
                 self.sender.tasks.begin(SenderTask::Rows(place), rows.send());
@@ -197,7 +197,7 @@ impl Outbox {
 mod tests {
     use crate::metadata::bucket::{BucketPolicyRecord, PublicAccessBlock};
 
-    use crate::regions::sender::standing::followed;
+    use crate::regions::sender::bucket_state::followed;
 
     #[test]
     fn a_policy_that_is_restricted_here_opens_nothing_there() {

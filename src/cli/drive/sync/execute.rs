@@ -1,4 +1,4 @@
-//! Carries out one operation of a plan, on the local disk and in the drive.
+//! Executes one operation of a plan, on the local disk and in the drive.
 //! Owns: the order of the steps in an operation. It can be interrupted between any two of them (docs/files/clients.md,
 //! "Folder sync").
 
@@ -42,7 +42,7 @@ pub struct OperationContext<'a> {
 
 impl OperationContext<'_> {
     /// Returns the changes for the state database, or `Changed` if one side has changed since the plan was made.
-    pub async fn carry_out(&self, operation: &Operation) -> Result<Vec<Change>> {
+    pub async fn execute(&self, operation: &Operation) -> Result<Vec<Change>> {
         let key = &operation.key;
         match &operation.action {
             Action::MoveLocal { to } => self.move_local(key, to),
@@ -145,14 +145,14 @@ impl OperationContext<'_> {
     async fn download(&self, key: &str, has_rival: bool) -> Result<Vec<Change>> {
         let remote = self.remote(key)?;
         let file = remote.file().context("only files can be downloaded")?;
-        let standing = self.trees.local.get(key);
+        let existing = self.trees.local.get(key);
         let (part, hash) = self.fetch(remote, file).await?;
         let remote = Remote {
             item: RemoteItem::File(RemoteFile { hash: Some(hash.clone()), ..file.clone() }),
             ..remote.clone()
         };
         let (mut changes, mut old) = (Vec::new(), None);
-        match standing.map(|local| (local, local.file())) {
+        match existing.map(|local| (local, local.file())) {
             Some((local, Some(here))) if here.hash == hash => {
                 std::fs::remove_file(&part)?;
                 return Ok(self.remember(key, local, &remote));
@@ -161,7 +161,7 @@ impl OperationContext<'_> {
             Some((_, Some(here))) => old = Some(here.stamp),
             _ => {}
         }
-        let path = standing.map_or_else(|| self.local_path(&remote), |local| local.path.clone());
+        let path = existing.map_or_else(|| self.local_path(&remote), |local| local.path.clone());
         let hashed_ns = now_ns();
         let chunks = self.chunks_of(part.clone(), file.bytes, &hash).await?;
         let (stamp, identity) = self.disk.place(&part, &path, old.as_ref())?;
@@ -350,4 +350,4 @@ fn is_outdated(error: &anyhow::Error) -> bool {
 }
 
 #[cfg(test)]
-mod carry_out_test;
+mod execute_test;

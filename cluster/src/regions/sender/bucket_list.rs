@@ -20,7 +20,7 @@ use crate::regions::sender::recipient::Backoff;
 use crate::regions::sender::{Bucket, Place};
 
 #[derive(Default)]
-pub struct Roster {
+pub struct BucketList {
     pub buckets: HashSet<Bucket>,
     pub owners: HashMap<UserId, Arc<Owner>>,
     /// Regions that an operator has paused.
@@ -34,7 +34,7 @@ pub struct Owner {
     pub settings_to: HashMap<String, u64>,
 }
 
-impl Roster {
+impl BucketList {
     /// Reads the buckets whose owner's group this node leads.
     pub fn read(view: &dyn MetadataView, leads: impl Fn(UserId) -> bool) -> Result<Self> {
         let buckets: HashSet<Bucket> =
@@ -72,7 +72,7 @@ impl Owner {
 #[derive(Clone, Default)]
 pub struct BucketSettings {
     told: Arc<Mutex<HashMap<Place, SettingsResult>>>,
-    patience: Backoff,
+    backoff: Backoff,
 }
 
 #[derive(Clone, PartialEq)]
@@ -96,7 +96,7 @@ impl BucketSettings {
     /// Sends the settings, unless the destination has confirmed the same ones before. Returns `true` if it has just
     /// confirmed them.
     pub async fn send(&self, link: &dyn RegionLink, mirrored: MirroredBucket<'_>) -> bool {
-        if self.is_confirmed(&mirrored) || !self.patience.is_due(mirrored.place) {
+        if self.is_confirmed(&mirrored) || !self.backoff.is_due(mirrored.place) {
             return false;
         }
         let MirroredBucket { place, owner_name, location, settings, destination, agreement } = mirrored;
@@ -108,11 +108,11 @@ impl BucketSettings {
         let call = RegionCall { method: RegionMethod::MatchBucket, head: matched.to_bytes(), body: None };
         let now = match link.call(&destination.region, call).await {
             Ok(_) => {
-                self.patience.goes_on(place);
+                self.backoff.goes_on(place);
                 SettingsResult::Confirmed(agreement, digest(settings))
             }
             Err(error) => {
-                self.patience.pause(place);
+                self.backoff.pause(place);
                 SettingsResult::Refused(error.to_string())
             }
         };

@@ -1,4 +1,4 @@
-//! The knowledge about both drives during a reconciliation: the recorded state, new changes, and results to record.
+//! The progress of a reconciliation: the recorded state of both drives, new changes, and results to record.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;

@@ -1,4 +1,4 @@
-//! Moment cache: remembers for a moment to whom an access key or a token belongs.
+//! Short cache: remembers for a moment to whom an access key or a token belongs.
 //! Owns: how long an entry is valid. A change through this node takes effect at once (`clear`), and one through another
 //! node within `AGE_MAX`. This is how soon a disabled user is locked out everywhere.
 //! Invariant: only existing keys and tokens are remembered, never missing ones, and at most `ENTRIES_MAX` in total.

@@ -52,31 +52,31 @@ pub struct HomeQuery {
 /// These functions collect the state in steps. Each result determines what the next request asks for.
 impl ReconcileState {
     pub fn of_home(view: &dyn MetadataView, space: TreeSpace, other: &OtherDriveId, query: &HomeQuery) -> Result<Self> {
-        let mut scene = Self::default();
+        let mut observed = Self::default();
         if let Some(after) = query.after {
-            scene.has_news = !tree::query::news(view, space, after, 1)?.0.is_empty();
+            observed.has_news = !tree::query::news(view, space, after, 1)?.0.is_empty();
         }
         let mut entries: BTreeSet<EntryId> = query.entries.iter().copied().collect();
         for there in &query.twins_of {
-            if let Some(entry) = scene.note_twin_of(view, space, other, *there)? {
+            if let Some(entry) = observed.note_twin_of(view, space, other, *there)? {
                 entries.insert(entry);
             }
         }
         for (folder, key) in &query.places {
-            let Some(folder) = scene.note_twin_of(view, space, other, *folder)? else { continue };
+            let Some(folder) = observed.note_twin_of(view, space, other, *folder)? else { continue };
             let occupant = tree::query::occupant(view, space, folder, key)?;
-            scene.at.insert((SideEntry::here(folder), key.clone()), occupant);
+            observed.at.insert((SideEntry::here(folder), key.clone()), occupant);
             entries.extend(occupant);
         }
         for entry in entries {
             let whereabouts = tree::query::whereabouts(view, space, entry)?;
-            scene.note_twin(view, space, other, entry)?;
+            observed.note_twin(view, space, other, entry)?;
             if let Whereabouts::Live(live) = &whereabouts {
-                scene.note_twin(view, space, other, live.parent)?;
+                observed.note_twin(view, space, other, live.parent)?;
             }
-            scene.whereabouts.insert(SideEntry::here(entry), whereabouts);
+            observed.whereabouts.insert(SideEntry::here(entry), whereabouts);
         }
-        Ok(scene)
+        Ok(observed)
     }
 
     fn note_twin(
