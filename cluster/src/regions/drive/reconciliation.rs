@@ -267,7 +267,7 @@ impl Reconciliation<'_> {
             let observed = self.read_both(state, &wanted, quiet.as_ref()).await?;
             let mut round = Round::plan(&observed, &wanted, quiet.is_some());
             let transfer = Transfer { here: self.here, there: self.there, region: self.region, turn: state.turn };
-            for done in transfer.carry_out(std::mem::take(&mut round.deeds)).await? {
+            for done in transfer.carry_out(std::mem::take(&mut round.actions)).await? {
                 round.take(&observed, done);
             }
             round.end(&left);

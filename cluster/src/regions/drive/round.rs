@@ -19,7 +19,7 @@ pub type Comparisons = BTreeMap<SideEntry, Option<ComparisonRecord>>;
 
 #[derive(Default)]
 pub struct Round {
-    pub deeds: Vec<(Pair, PlannedChange)>,
+    pub actions: Vec<(Pair, PlannedChange)>,
     /// Entries for the next round.
     pub next: Wanted,
     pub left: UnsettledEntries,
@@ -56,13 +56,13 @@ impl Round {
                     round.twins.push((entry, Some(twin)));
                 }
                 Step::Do(planned) if is_folder_removal(&planned) => removals.push((pair, planned)),
-                Step::Do(planned) => round.deeds.push((pair, planned)),
+                Step::Do(planned) => round.actions.push((pair, planned)),
                 Step::After(folder) => round.waiting.push((pair, folder)),
             }
         }
         let is_quiet = is_last && !observed.has_news;
-        if is_quiet && round.deeds.is_empty() && round.next.is_empty() && round.waiting.is_empty() {
-            round.deeds = removals;
+        if is_quiet && round.actions.is_empty() && round.next.is_empty() && round.waiting.is_empty() {
+            round.actions = removals;
             return round;
         }
         for (pair, _) in removals {

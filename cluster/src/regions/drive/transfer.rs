@@ -73,19 +73,20 @@ enum Prepared {
 
 impl Transfer<'_> {
     /// Carries out the steps in any order.
-    pub async fn carry_out(&self, deeds: Vec<(Pair, PlannedChange)>) -> Result<Vec<Done>> {
-        let batches = stream::iter(batches(deeds)).map(|batch| self.carry_out_batch(batch));
+    pub async fn carry_out(&self, actions: Vec<(Pair, PlannedChange)>) -> Result<Vec<Done>> {
+        let batches = stream::iter(batches(actions)).map(|batch| self.carry_out_batch(batch));
         let done: Vec<Vec<Done>> = batches.buffer_unordered(BATCHES_AT_ONCE_MAX).try_collect().await?;
         Ok(done.into_iter().flatten().collect())
     }
 
     /// All steps must be for the same side.
-    async fn carry_out_batch(&self, deeds: Vec<(Pair, PlannedChange)>) -> Result<Vec<Done>> {
-        let Some(on) = deeds.first().map(|(_, planned)| planned.on()) else { return Ok(Vec::new()) };
-        let preparing: Vec<BoxFuture<'_, _>> = deeds.iter().map(|(_, planned)| self.prepare(planned).boxed()).collect();
+    async fn carry_out_batch(&self, actions: Vec<(Pair, PlannedChange)>) -> Result<Vec<Done>> {
+        let Some(on) = actions.first().map(|(_, planned)| planned.on()) else { return Ok(Vec::new()) };
+        let preparing: Vec<BoxFuture<'_, _>> =
+            actions.iter().map(|(_, planned)| self.prepare(planned).boxed()).collect();
         let prepared: Vec<Prepared> = stream::iter(preparing).buffered(READS_AT_ONCE_MAX).try_collect().await?;
         let (mut changes, mut done) = (Vec::new(), Vec::new());
-        for ((pair, planned), prepared) in deeds.into_iter().zip(prepared) {
+        for ((pair, planned), prepared) in actions.into_iter().zip(prepared) {
             match prepared {
                 Prepared::Change(change) => changes.push(((pair, planned), change)),
                 Prepared::Outdated => done.push((pair, planned, Ok(DriveChanged::Outdated))),
@@ -93,10 +94,10 @@ impl Transfer<'_> {
             }
         }
         if !changes.is_empty() {
-            let (deeds, changes): (Vec<_>, Vec<_>) = changes.into_iter().unzip();
+            let (actions, changes): (Vec<_>, Vec<_>) = changes.into_iter().unzip();
             let mut changed = self.side(on).change(changes).await?.into_iter();
             let with_results = |(pair, planned)| (pair, planned, Ok(changed.next().unwrap_or(DriveChanged::Outdated)));
-            done.extend(deeds.into_iter().map(with_results));
+            done.extend(actions.into_iter().map(with_results));
         }
         Ok(done)
     }
@@ -182,9 +183,9 @@ impl Transfer<'_> {
 }
 
 /// Splits the steps into calls. Each call is for one side and has a limited size. Large files get a call of their own.
-fn batches(deeds: Vec<(Pair, PlannedChange)>) -> Vec<Vec<(Pair, PlannedChange)>> {
+fn batches(actions: Vec<(Pair, PlannedChange)>) -> Vec<Vec<(Pair, PlannedChange)>> {
     let (mut here, mut there) = (Batcher::default(), Batcher::default());
-    for (pair, planned) in deeds {
+    for (pair, planned) in actions {
         let bytes = match &planned {
             PlannedChange::Make { from: LiveEntry { item: LiveItem::File { bytes, .. }, .. }, .. }
             | PlannedChange::Write { from: LiveEntry { item: LiveItem::File { bytes, .. }, .. }, .. } => *bytes,
