@@ -7,7 +7,6 @@ mod output;
 
 mod admin;
 mod bucket;
-mod ca;
 mod cluster;
 mod drive;
 mod group;

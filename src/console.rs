@@ -4,7 +4,6 @@
 //! Does not own: the operations that the app calls (`files`), which are the same as for any other client.
 
 mod assets;
-mod policy;
 
 use axum::Router;
 use axum::extract::Path;

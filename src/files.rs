@@ -16,7 +16,6 @@ mod entry_json;
 mod file_metadata;
 mod html;
 mod long_poll;
-mod media_type;
 mod multipart;
 mod request;
 mod text_form;

@@ -7,7 +7,6 @@ mod activity;
 pub mod connection;
 pub mod cors;
 pub mod front;
-mod linger;
 pub mod listener;
 pub mod proxies;
 mod s3;

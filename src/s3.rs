@@ -28,7 +28,6 @@ pub mod request_body;
 pub mod router;
 pub mod service_error;
 pub mod timestamp;
-pub mod version_id;
 pub mod xml;
 
 pub use api::{RequestInfo, S3Api, S3Options};

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use crate::cli::https::AdminClient;
-use crate::cli::{bucket, ca, cluster, group, key, node, notification_target, region, scrub, status, token, user};
+use crate::cli::{bucket, cluster, group, key, node, notification_target, output, region, scrub, status, token, user};
+use crate::gateway::tls::authority_path;
 
 #[derive(Debug, Args)]
 pub struct AdminArguments {
@@ -74,7 +75,7 @@ enum Noun {
 pub async fn run(arguments: AdminArguments) -> anyhow::Result<()> {
     let AdminArguments { connection, noun } = arguments;
     if matches!(noun, Noun::Ca) {
-        return ca::run(&connection);
+        return print_ca(&connection);
     }
     let client = AdminClient::new(&connection)?;
     let json = connection.json;
@@ -91,5 +92,23 @@ pub async fn run(arguments: AdminArguments) -> anyhow::Result<()> {
         Noun::Status => status::run(&client, json).await,
         Noun::Scrub(command) => scrub::run(&client, command, json).await,
         Noun::Ca => Ok(()),
+    }
+}
+
+/// `onggi admin ca`: prints the path of the certificate that clients of this node must trust.
+fn print_ca(connection: &ConnectionArguments) -> anyhow::Result<()> {
+    let path = authority_path(&connection.data_dir);
+    let path = std::path::absolute(&path).unwrap_or(path);
+    anyhow::ensure!(
+        path.exists(),
+        "{} does not exist: start the node once, or set --data-dir to its data directory",
+        path.display()
+    );
+    match connection.json {
+        true => output::print_json(&serde_json::json!({ "ca": path })),
+        false => {
+            println!("{}", path.display());
+            Ok(())
+        }
     }
 }

@@ -12,14 +12,11 @@ mod client;
 mod download;
 mod entries;
 mod hashed_file;
-mod links;
-mod members;
-mod message;
 mod parallel_upload;
 mod report;
-mod revisions;
 mod rewind;
 mod session;
+mod sharing;
 mod sync;
 mod upload;
 
@@ -90,7 +87,7 @@ enum SignedIn {
         limit: u32,
     },
     /// Share a file or folder by link, or share a folder with another user
-    Share(links::ShareArguments),
+    Share(sharing::ShareArguments),
     /// List the folders that other users share with you
     Shared,
     /// List the users that a folder is shared with
@@ -121,7 +118,7 @@ pub async fn run(arguments: DriveArguments) -> Result<()> {
     };
     let mut client = DriveClient::signed_in(&home)?;
     if let Some(folder) = shared_folder {
-        let root = members::root_of(&client, &folder).await?;
+        let root = sharing::root_of(&client, &folder).await?;
         client.enter(root);
     }
     match verb {
@@ -136,16 +133,16 @@ pub async fn run(arguments: DriveArguments) -> Result<()> {
         SignedIn::Rm { path } => entries::delete(&client, &path, json).await,
         SignedIn::Trash => entries::trash(&client, json).await,
         SignedIn::Undelete { item, to } => entries::undelete(&client, &item, to, json).await,
-        SignedIn::Versions { path, limit } => revisions::list(&client, &path, limit, json).await,
+        SignedIn::Versions { path, limit } => entries::list_revisions(&client, &path, limit, json).await,
         SignedIn::Rewind(arguments) => rewind::rewind(&client, arguments, json).await,
-        SignedIn::Share(share) => links::share(&client, share, json).await,
-        SignedIn::Links { path } => links::list(&client, path, json).await,
-        SignedIn::Shared => members::shared(&client, json).await,
-        SignedIn::Members { path } => members::list(&client, &path, json).await,
-        SignedIn::Unshare { shared, with: None } => links::revoke(&client, &shared, json).await,
-        SignedIn::Unshare { shared, with: Some(user) } => members::remove(&client, &shared, &user, json).await,
+        SignedIn::Share(share) => sharing::share(&client, share, json).await,
+        SignedIn::Links { path } => sharing::list_links(&client, path, json).await,
+        SignedIn::Shared => sharing::shared(&client, json).await,
+        SignedIn::Members { path } => sharing::list_members(&client, &path, json).await,
+        SignedIn::Unshare { shared, with: None } => sharing::revoke_link(&client, &shared, json).await,
+        SignedIn::Unshare { shared, with: Some(user) } => sharing::remove_member(&client, &shared, &user, json).await,
         SignedIn::Sync(_) if client.root().is_some() => bail!("`sync` does not support shared folders"),
         SignedIn::Sync(arguments) => sync::sync(client, arguments, json).await,
-        SignedIn::Restore { path, rev } => revisions::restore(&client, &path, &rev, json).await,
+        SignedIn::Restore { path, rev } => entries::restore_revision(&client, &path, &rev, json).await,
     }
 }

@@ -1,12 +1,14 @@
-//! Assets: serves the embedded files of the console, compressed if the browser supports it.
+//! Assets: serves the embedded files of the console, compressed if the browser supports it, and with its security
+//! headers.
 //! Invariant: each encoding of a file has its own ETag, and `Vary` tells caches about it.
 
 use axum::response::{IntoResponse, Response};
-use http::header::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG, IF_NONE_MATCH, VARY};
+use http::header::{
+    ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, IF_NONE_MATCH,
+    REFERRER_POLICY, VARY, X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
+};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use rust_embed::{Embed, EmbeddedFile};
-
-use crate::console::policy;
 
 #[derive(Embed)]
 #[folder = "src/console/dist"]
@@ -33,7 +35,7 @@ impl Requested<'_> {
             (Some(media_type), Some((file, encoding))) => self.answer(file, encoding, media_type, headers),
             _ => StatusCode::NOT_FOUND.into_response(),
         };
-        policy::stamp(&mut response);
+        restrict(&mut response);
         response
     }
 
@@ -97,6 +99,30 @@ fn names<'a>(headers: &'a HeaderMap, name: &HeaderName) -> impl Iterator<Item = 
         .filter_map(|value| value.to_str().ok())
         .flat_map(|value| value.split(','))
         .map(str::trim)
+}
+
+// Response headers that restrict what the console may do in the browser.
+// Invariant: only the console's own scripts, styles and frames are loaded. Files of users are shown from `blob:` URLs
+// or by the API, which sandboxes them.
+
+/// PDFs can be shown in a frame despite `frame-ancestors 'none'`, which does not apply to documents that the page
+/// itself creates (CSP 3, 6.4.2). `require-trusted-types-for` prevents scripts from being created from text. The
+/// allowed policies are for Svelte's templates and for the URL of the worker.
+const CONTENT_SECURITY: HeaderValue = HeaderValue::from_static(
+    "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' blob:; media-src 'self' blob:; \
+     frame-src 'self' blob:; manifest-src 'self'; worker-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'; \
+     require-trusted-types-for 'script'; trusted-types svelte-trusted-html onggi-worker",
+);
+
+fn restrict(response: &mut Response) {
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_SECURITY_POLICY, CONTENT_SECURITY);
+    headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    headers.insert(X_FRAME_OPTIONS, HeaderValue::from_static("DENY"));
+    // The URL of a share link is a secret, so it must not be sent as a referrer.
+    headers.insert(REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
+    headers.insert("cross-origin-opener-policy", HeaderValue::from_static("same-origin"));
+    headers.insert("cross-origin-resource-policy", HeaderValue::from_static("same-origin"));
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
 
-use crate::files::{media_type, text_form};
+use crate::files::{file_metadata, text_form};
 use crate::services::drive::actor::Actor;
 use crate::services::drive::entries::Entry;
 use crate::services::drive::feed::Item;
@@ -121,7 +121,7 @@ impl EntryJson {
                 let head = &file.head;
                 Self::File(Box::new(FileJson {
                     id,
-                    mime_type: media_type::of(head.headers.content_type.as_deref(), &name).to_owned(),
+                    mime_type: file_metadata::media_type(head.headers.content_type.as_deref(), &name).to_owned(),
                     name,
                     path,
                     rev: text_form::revision(head.rev),

@@ -7,6 +7,7 @@ use utoipa::{IntoParams, ToSchema};
 use crate::files::error::{DriveError, Result};
 use crate::files::{request, text_form};
 use crate::services::drive::name;
+use crate::services::drive::name::MEDIA_TYPE;
 use crate::services::drive::new_file::FileTarget;
 use crate::services::drive::session_details::{SessionDetails, SessionMode};
 
@@ -123,6 +124,18 @@ fn time_text<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<
     }
 }
 
+/// Clients also send this if they do not know the type.
+const UNKNOWN_TYPE: &str = "application/octet-stream";
+
+/// Returns the given type, unless it is missing, unknown or too long for a response header. Then the extension decides,
+/// because browsers need a type to show a file.
+pub fn media_type<'a>(given: Option<&'a str>, name: &str) -> &'a str {
+    match given {
+        Some(given) if given != UNKNOWN_TYPE && MEDIA_TYPE.check(given).is_ok() => given,
+        _ => mime_guess::from_path(name).first_raw().unwrap_or(UNKNOWN_TYPE),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use crate::files::file_metadata::*;
@@ -167,5 +180,14 @@ mod tests {
         let details = metadata.details(None).unwrap();
         assert_eq!((details.path.as_deref(), details.autorename), (Some("/a b"), true));
         assert_eq!(details.client_modified_ms, Some(1_795_377_600_000));
+    }
+
+    #[test]
+    fn media_type_is_given_or_by_extension() {
+        assert_eq!(media_type(Some("video/mp4"), "a.txt"), "video/mp4");
+        assert_eq!(media_type(Some(UNKNOWN_TYPE), "a.TXT"), "text/plain");
+        assert_eq!(media_type(None, "photo.jpeg"), "image/jpeg");
+        assert_eq!(media_type(None, "Makefile"), UNKNOWN_TYPE);
+        assert_eq!(media_type(Some(&"x".repeat(1 << 20)), "a.txt"), "text/plain");
     }
 }

@@ -3,7 +3,6 @@
 pub mod account;
 pub mod buckets;
 pub mod download;
-pub mod download_zip;
 pub mod entries;
 pub mod links;
 pub mod listing;

@@ -12,8 +12,8 @@ use crate::files::compat::{dropbox, google, tus};
 use crate::files::cursor::{CursorKey, SealKey};
 use crate::files::description;
 use crate::files::operations::{
-    account, buckets, download, download_zip, entries, links, listing, members, presigned_upload, resume_upload,
-    revisions, rewind, share, upload,
+    account, buckets, download, entries, links, listing, members, presigned_upload, resume_upload, revisions, rewind,
+    share, upload,
 };
 use crate::s3::S3Api;
 use crate::s3::presign::Presigner;
@@ -128,7 +128,7 @@ pub fn operations() -> Vec<UtoipaMethodRouter<DriveApi>> {
         routes!(presigned_upload::complete),
         routes!(presigned_upload::cancel),
         routes!(download::download_by_get, download::download),
-        routes!(download_zip::download_zip_by_get, download_zip::download_zip),
+        routes!(download::download_zip_by_get, download::download_zip),
         routes!(entries::metadata),
         routes!(entries::create_folder),
         routes!(entries::move_entry),

@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
 use crate::admission;
-use crate::gateway::linger::Linger;
+use crate::gateway::unread_body::Linger;
 
 /// After a stop, how long a connection without a request stays open for one that is already on its way.
 const STOP_GRACE: Duration = Duration::from_secs(1);

@@ -31,7 +31,7 @@ use yasna::tags::TAG_UTCTIME;
 use yasna::{ASN1Result, BERReader, Tag};
 
 use crate::gateway::connection::BoxError;
-use crate::gateway::linger::Linger;
+use crate::gateway::unread_body::Linger;
 use crate::region_api::RegionApi;
 
 pub use local_authority::{LocalAuthority, authority_path};

@@ -1,13 +1,14 @@
 //! Unread body: a request that is answered before its body was read, or before the client sent it (`Expect:
 //! 100-continue`), because it is refused or the body does not matter.
 //! Owns: whether the connection stays open. A small body that is on its way is read and discarded, and the connection
-//! is reused; otherwise the response announces that the connection closes.
-//! Does not own: the interim `100 Continue` (hyper sends it when the body is first read), reading before the close
-//! (`linger`).
+//! is reused; otherwise the response announces that the connection closes. How long, and how much, is read and
+//! discarded before the close.
+//! Does not own: the interim `100 Continue` (hyper sends it when the body is first read).
 //! Invariant: a connection is never reused if it is unknown whether a body follows. hyper would try one more read for a
 //! small body, could mistake the start of the client's next request for it, and closes silently if it finds only a
 //! part: the next request of a client that reuses connections would get no response.
 
+use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -20,6 +21,8 @@ use http_body_util::BodyExt;
 use http_body_util::combinators::BoxBody;
 use hyper::body::{Body, Frame, SizeHint};
 use parking_lot::Mutex;
+use tokio::io::{AsyncRead, ReadBuf};
+use tokio::time::{Sleep, sleep};
 
 use crate::gateway::connection::BoxError;
 
@@ -127,11 +130,49 @@ impl<B> Drop for ReturnedBody<B> {
     }
 }
 
+// After a refusal, the client may still be sending the body. Closing at once would reset the connection, and the reset
+// can overtake the response: the client would see a broken pipe instead of the error.
+
+/// Enough for a slow client to notice the response. A lingering connection takes no memory.
+const LINGER_MAX: Duration = Duration::from_secs(10);
+/// More than clients have in flight when they receive the response. A longer body is cut off.
+const LINGER_BYTES_MAX: usize = 16 << 20;
+
+pub struct Linger {
+    end: Pin<Box<Sleep>>,
+    bytes_left: usize,
+}
+
+impl Linger {
+    /// Call this when our side of the connection has been shut down.
+    pub fn begin() -> Self {
+        Self { end: Box::pin(sleep(LINGER_MAX)), bytes_left: LINGER_BYTES_MAX }
+    }
+
+    /// Ready when the client has closed its side, too, or a limit is reached.
+    pub fn poll<S: AsyncRead + Unpin>(&mut self, stream: &mut S, cx: &mut Context<'_>) -> Poll<()> {
+        let mut space = [0; 16 << 10];
+        while self.bytes_left > 0 && self.end.as_mut().poll(cx).is_pending() {
+            let mut buffer = ReadBuf::new(&mut space);
+            match Pin::new(&mut *stream).poll_read(cx, &mut buffer) {
+                Poll::Pending => return Poll::Pending,
+                Poll::Ready(Ok(())) if !buffer.filled().is_empty() => {
+                    self.bytes_left = self.bytes_left.saturating_sub(buffer.filled().len());
+                }
+                Poll::Ready(_) => break,
+            }
+        }
+        Poll::Ready(())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::convert::Infallible;
+    use std::future::poll_fn;
 
     use http_body_util::{Full, StreamBody};
+    use tokio::io::AsyncWriteExt;
 
     use super::*;
 
@@ -208,5 +249,34 @@ mod tests {
         let mut response = Response::builder().status(400).body(()).unwrap();
         unread.settle(&mut response).await;
         assert_eq!(response.headers().get("connection"), None);
+    }
+
+    async fn finish<S: AsyncRead + Unpin>(stream: &mut S) -> usize {
+        let mut linger = Linger::begin();
+        poll_fn(|cx| linger.poll(stream, cx)).await;
+        LINGER_BYTES_MAX - linger.bytes_left
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn ends_when_the_client_has_sent_all() {
+        let (mut client, mut server) = tokio::io::duplex(1 << 20);
+        client.write_all(&[0; 300_000]).await.unwrap();
+        drop(client);
+        assert_eq!(finish(&mut server).await, 300_000);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_never_stops_is_cut_off() {
+        let (mut client, mut server) = tokio::io::duplex(1 << 16);
+        let sender = tokio::spawn(async move { while client.write_all(&[0; 1 << 16]).await.is_ok() {} });
+        assert_eq!(finish(&mut server).await, LINGER_BYTES_MAX);
+        drop(server);
+        sender.await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_is_silent_is_not_waited_for_long() {
+        let (_client, mut server) = tokio::io::duplex(1);
+        assert_eq!(finish(&mut server).await, 0);
     }
 }

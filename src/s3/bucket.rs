@@ -8,7 +8,6 @@ pub mod encryption;
 pub mod lifecycle;
 pub mod logging;
 pub mod notification;
-pub mod policy;
 pub mod replication;
 pub(crate) mod rules;
 pub mod tagging;

@@ -19,8 +19,9 @@ use onggi_cluster::metadata::outcome::ObjectWritten;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::s3::bucket::logging::LoggedBody;
+use crate::s3::bucket::versioning;
 use crate::s3::service_error::VERSION_ID;
-use crate::s3::{checksum, etag, version_id};
+use crate::s3::{checksum, etag};
 use crate::services::{BoxError, ObjectBytes};
 
 pub type Reply = Response<ReplyBody>;
@@ -195,7 +196,7 @@ pub fn write_new_version(headers: &mut HeaderMap, written: &ObjectWritten) {
 /// Writes the version ID. A bucket that never had versioning has none.
 pub fn write_version(headers: &mut HeaderMap, versioned: bool, version: VersionId, is_null: bool) {
     if versioned {
-        insert(headers, VERSION_ID, version_id::text(version, is_null));
+        insert(headers, VERSION_ID, versioning::id_text(version, is_null));
     }
 }
 

@@ -9,12 +9,13 @@ use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::object::command::VersionSelector;
 
 use crate::s3::api::S3Options;
+use crate::s3::bucket::versioning;
 use crate::s3::error::{Result, S3Error};
+use crate::s3::facts;
 use crate::s3::object::multipart::parse_part_number;
 use crate::s3::object::tagging;
 use crate::s3::request_body::RequestBody;
 use crate::s3::router::{Query, Target};
-use crate::s3::{facts, version_id};
 use crate::services::bucket_policy::RequestOrigin;
 use crate::services::multipart_service::UploadTarget;
 use crate::services::policy_service::{Guest, RequestSender};
@@ -61,7 +62,7 @@ impl Request {
 
     /// Parses `versionId=…`.
     pub fn version(&self) -> Result<VersionSelector> {
-        version_id::parse(self.query.get("versionId"))
+        versioning::parse_id(self.query.get("versionId"))
     }
 
     /// Parses `uploadId=…`. An invalid ID is treated like that of a missing upload.

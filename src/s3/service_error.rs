@@ -7,8 +7,9 @@ use http::{HeaderName, HeaderValue};
 use onggi_cluster::metadata::object::VersionRecord;
 use onggi_cluster::metadata::outcome::Refusal;
 
+use crate::s3::bucket::versioning;
 use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::{checksum, timestamp, version_id};
+use crate::s3::{checksum, timestamp};
 use crate::services::access::AclFault;
 use crate::services::bucket_policy::PolicyFault;
 use crate::services::customer_key::CustomerKeyFault;
@@ -178,7 +179,7 @@ impl From<AclFault> for S3Error {
 fn of_delete_marker(marker: &VersionRecord, named: bool) -> S3Error {
     let error = S3Error::new(if named { ErrorCode::MethodNotAllowed } else { ErrorCode::NoSuchKey })
         .header(DELETE_MARKER, HeaderValue::from_static("true"));
-    let error = with_text(error, VERSION_ID, version_id::text(marker.version, marker.is_null));
+    let error = with_text(error, VERSION_ID, versioning::id_text(marker.version, marker.is_null));
     if !named {
         return error;
     }

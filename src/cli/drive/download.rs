@@ -19,10 +19,9 @@ use rustix::io::Errno;
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
-use super::client::{DriveClient, NoAnswer};
+use super::client::{DriveClient, Entry, File, NoAnswer, Revision, Revisions};
 use super::entries;
 use super::hashed_file::HashedFile;
-use super::message::{Entry, File, Revision, Revisions};
 use super::report::Report;
 use super::session::FILES_MAX;
 use crate::cli::drive::client::retried;

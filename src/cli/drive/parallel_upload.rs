@@ -11,9 +11,8 @@ use http::{HeaderMap, Method};
 use serde::Deserialize;
 use tokio::sync::Semaphore;
 
-use super::client::DriveClient;
+use super::client::{DriveClient, File};
 use super::hashed_file::HashedFile;
-use super::message::File;
 use super::session::{PIECE_BYTES, Progress, UploadSession};
 use crate::cli::drive::client::retried;
 

@@ -11,8 +11,7 @@ use hyper::body::Incoming;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::client::{DriveClient, decode, is_refused, whole};
-use super::message::File;
+use super::client::{DriveClient, File, decode, is_refused, whole};
 use crate::cli::drive::client::{is_passing, retried};
 
 /// Maximum size of one request. Larger files are sent in pieces of this size.

@@ -19,9 +19,8 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 
-use super::client::{DriveClient, Refused, is_refused};
+use super::client::{DriveClient, Entry, File, Refused, is_refused};
 use super::hashed_file::{FileKeepsChanging, HashedFile};
-use super::message::{Entry, File};
 use super::parallel_upload::{self, PIECES_OF_ALL_MAX};
 use super::report::Report;
 use super::session::{FILES_MAX, PIECE_BYTES, SessionKind, UploadSession};

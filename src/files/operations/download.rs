@@ -1,4 +1,5 @@
 //! `POST` and `GET /files/download`: the contents of a file, or of one of its revisions.
+//! `/files/download_zip`: a folder with everything below it, as one ZIP archive.
 //! Invariants: a file cannot act as one of our pages in a browser: its type is not guessed, and its scripts are
 //! sandboxed. Browsers must revalidate a cached copy before showing it: meanwhile the path may have another file, and
 //! the browser another user.
@@ -16,11 +17,11 @@ use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::files::description::FileBytes;
-use crate::files::entry_json::EntryJson;
+use crate::files::entry_json::{EntryJson, ErrorJson};
 use crate::files::error::{DriveError, Result};
 use crate::files::request::{self, Document, EntryReference, OwnOrSharedDrive, Root};
 use crate::files::router::DriveApi;
-use crate::files::{html, media_type};
+use crate::files::{file_metadata, html, zip_stream};
 use crate::percent;
 use crate::s3::etag::bare;
 use crate::s3::range::{ByteRange, content_range};
@@ -28,6 +29,7 @@ use crate::s3::timestamp::{http_date, parse_http_date};
 use crate::services::drive::DriveService;
 use crate::services::drive::actor::Actor;
 use crate::services::drive::revisions::StoredFile;
+use crate::services::drive::whole_folder::WholeFolder;
 use crate::services::{Error, ObjectBytes, RESOLVE_ATTEMPTS_MAX};
 
 pub const ENTRY: HeaderName = HeaderName::from_static("onggi-entry");
@@ -182,7 +184,7 @@ pub fn restrict(response: &mut Response, name: &str, given_type: Option<&str>) {
     );
     insert(headers, CONTENT_DISPOSITION, disposition("attachment", name));
     if response.status().is_success() {
-        let media_type = media_type::of(given_type, name);
+        let media_type = file_metadata::media_type(given_type, name);
         insert(response.headers_mut(), CONTENT_TYPE, media_type.to_owned());
     }
 }
@@ -232,4 +234,77 @@ fn is_known(file: &StoredFile, headers: &HeaderMap) -> bool {
 /// copied folder have the same one (RFC 9110 §13.1.5 requires a strong validator).
 fn if_range_holds(file: &StoredFile, headers: &HeaderMap) -> bool {
     request::text(headers, IF_RANGE.as_str()).is_none_or(|tag| tag == etag(file))
+}
+
+/// The root folder has no name of its own.
+const ROOT_NAME: &str = "Drive";
+
+/// Download a folder as a ZIP archive
+///
+/// The archive has everything below the folder, as it was when the request arrived. The header `Onggi-Entry` has the
+/// entry as JSON. If a file cannot be read, the connection breaks off: an archive with all bytes of its
+/// `Content-Length` is complete.
+#[utoipa::path(
+    post, path = "/files/download_zip", tag = "entries", params(Root), request_body = EntryReference,
+    responses(
+        (status = 200, description = "The archive.", content(("application/zip"))),
+        (status = 409, description = "`not_a_folder`; `too_many_entries` with `limit`.", body = ErrorJson),
+    ),
+)]
+pub async fn download_zip(
+    State(api): State<DriveApi>,
+    OwnOrSharedDrive(actor): OwnOrSharedDrive,
+    Document(asked): Document<EntryReference>,
+) -> Result<Response> {
+    send_zip(&api, &actor, &asked).await
+}
+
+/// Download a folder as a ZIP archive, with its path in the query
+///
+/// For browsers, which cannot send a body.
+#[utoipa::path(
+    get, path = "/files/download_zip", tag = "entries", params(Root, EntryReference),
+    responses(
+        (status = 200, description = "The archive.", content(("application/zip"))),
+        (status = 409, description = "`not_a_folder`; `too_many_entries` with `limit`.", body = ErrorJson),
+    ),
+)]
+pub async fn download_zip_by_get(
+    State(api): State<DriveApi>,
+    OwnOrSharedDrive(actor): OwnOrSharedDrive,
+    uri: Uri,
+    _: Request,
+) -> Result<Response> {
+    send_zip(&api, &actor, &request::query(&uri)?).await
+}
+
+async fn send_zip(api: &DriveApi, actor: &Actor, asked: &EntryReference) -> Result<Response> {
+    let folder = api.drive().whole_folder(actor, asked.at()?).await?;
+    let entry = html::header_value(&EntryJson::new(actor, &folder.entry));
+    let mut response = zip_response(api, actor, folder).await?;
+    if let Some(entry) = entry {
+        response.headers_mut().insert(ENTRY, entry);
+    }
+    Ok(response)
+}
+
+/// The response, for all APIs. `actor`: the user in whose name the files are read.
+pub async fn zip_response(api: &DriveApi, actor: &Actor, folder: WholeFolder) -> Result<Response> {
+    let name = folder.entry.path.rsplit('/').next().filter(|name| !name.is_empty()).unwrap_or(ROOT_NAME).to_owned();
+    // This takes a while for a hundred thousand names.
+    let measure = move || (zip_stream::length(&name, &folder), name, folder);
+    let (length, name, folder) = tokio::task::spawn_blocking(measure).await.map_err(|_panic| Error::Hashing)?;
+    let length = length.map_err(|error| {
+        tracing::error!(%error, "cannot create a ZIP archive of a folder");
+        DriveError::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", "cannot create a ZIP archive of the folder")
+    })?;
+    let archive = format!("{name}.zip");
+    let mut response = Response::new(zip_stream::body(name, folder, api.drive().clone(), actor.clone()));
+    let headers = response.headers_mut();
+    insert(headers, CONTENT_LENGTH, length.to_string());
+    insert(headers, CONTENT_DISPOSITION, disposition("attachment", &archive));
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/zip"));
+    headers.insert(ACCEPT_RANGES, HeaderValue::from_static("none"));
+    headers.insert(CACHE_CONTROL, ASK_AGAIN);
+    Ok(response)
 }

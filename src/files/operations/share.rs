@@ -19,11 +19,11 @@ use crate::files::auth::{self, PeerAddress};
 use crate::files::description::FileBytes;
 use crate::files::entry_json::{Done, ErrorJson};
 use crate::files::error::{DriveError, Result};
+use crate::files::operations::download;
 use crate::files::operations::links::Role;
-use crate::files::operations::{download, download_zip};
 use crate::files::request::{self, Document};
 use crate::files::router::DriveApi;
-use crate::files::{media_type, text_form};
+use crate::files::{file_metadata, text_form};
 use crate::services::drive::entries::Entry;
 use crate::services::drive::feed::Item;
 use crate::services::drive::name;
@@ -224,7 +224,7 @@ pub async fn send_zip(
 ) -> Result<Response> {
     let asked: DownloadZip = request::query(&uri)?;
     let folder = api.shares().whole_folder(&access, path(&asked.path)?, method == Method::GET).await?;
-    download_zip::answer(&api, access.owner(), folder).await
+    download::zip_response(&api, access.owner(), folder).await
 }
 
 fn begins_at_the_first_byte(headers: &HeaderMap) -> bool {
@@ -305,7 +305,7 @@ impl SharedEntryJson {
                     size: head.bytes,
                     modified: text_form::time(head.modified_ms),
                     client_modified: head.client_modified_ms.map(text_form::time),
-                    mime_type: media_type::of(head.headers.content_type.as_deref(), &name).to_owned(),
+                    mime_type: file_metadata::media_type(head.headers.content_type.as_deref(), &name).to_owned(),
                     name,
                 }
             }

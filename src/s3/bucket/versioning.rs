@@ -1,10 +1,12 @@
-//! The versioning of a bucket.
+//! Versioning: the setting of a bucket, and version IDs (`versionId=` in requests, `x-amz-version-id` in responses).
 
 use http::StatusCode;
+use onggi_cluster::id::VersionId;
 use onggi_cluster::metadata::bucket::BucketSetting;
+use onggi_cluster::metadata::object::command::VersionSelector;
 
 use crate::s3::bucket;
-use crate::s3::error::Result;
+use crate::s3::error::{Result, S3Error};
 use crate::s3::members::Document;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
@@ -26,4 +28,39 @@ pub async fn put_bucket_versioning(services: &Services, request: Request) -> Res
     let setting = BucketSetting::Versioning(bucket::parse_versioning(&document)?);
     services.buckets.set_bucket_setting(&request.principal, &bucket, setting).await?;
     Ok(reply::empty(StatusCode::OK))
+}
+
+/// Parses a version ID. `None` means that the request has no `versionId`.
+pub fn parse_id(text: Option<&str>) -> Result<VersionSelector> {
+    match text {
+        None => Ok(VersionSelector::Latest),
+        Some("null") => Ok(VersionSelector::Null),
+        Some("") => Err(S3Error::invalid_argument("Version id cannot be the empty string", "versionId", "")),
+        Some(text) => match VersionId::parse(text) {
+            Some(version) => Ok(VersionSelector::Id(version)),
+            None => Err(S3Error::invalid_argument("Invalid version id specified", "versionId", text)),
+        },
+    }
+}
+
+pub fn id_text(version: VersionId, is_null: bool) -> String {
+    if is_null { "null".to_owned() } else { version.to_string() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::s3::error::ErrorCode;
+
+    #[test]
+    fn selectors() {
+        let id = VersionId::new(1, 2);
+        assert_eq!(parse_id(None).unwrap(), VersionSelector::Latest);
+        assert_eq!(parse_id(Some("null")).unwrap(), VersionSelector::Null);
+        assert_eq!(parse_id(Some(&id_text(id, false))).unwrap(), VersionSelector::Id(id));
+        assert_eq!(id_text(id, true), "null");
+        for bad in ["", "Null", "123", "3HL4kqtJvjVBH40Nrjfkd"] {
+            assert_eq!(parse_id(Some(bad)).unwrap_err().code, ErrorCode::InvalidArgument, "{bad}");
+        }
+    }
 }

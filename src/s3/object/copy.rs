@@ -6,7 +6,7 @@ use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::{Checksum, ETag};
 use onggi_cluster::metadata::outcome::ObjectWritten;
 
-use crate::s3::bucket::{acl, encryption, lifecycle};
+use crate::s3::bucket::{acl, encryption, lifecycle, versioning};
 use crate::s3::checksum::request::requested_algorithm;
 use crate::s3::checksum::type_name;
 use crate::s3::conditional::{self, ReadConditions};
@@ -20,7 +20,7 @@ use crate::s3::router::target::check_key;
 use crate::s3::timestamp::iso_8601;
 use crate::s3::xml::write_checksum;
 use crate::s3::xml::writer::XmlWriter;
-use crate::s3::{etag, guests, headers, keep_alive, object_lock, owner, version_id};
+use crate::s3::{etag, guests, headers, keep_alive, object_lock, owner};
 use crate::services::bucket_policy::{Action, AskTarget};
 use crate::services::object_service::CopyOptions;
 use crate::services::policy_service::Admission;
@@ -53,7 +53,7 @@ impl CopySource {
         }
         let bucket = BucketName::parse(bucket)?;
         check_key(key)?;
-        let version = version_id::parse(Query::parse(query)?.get("versionId"))?;
+        let version = versioning::parse_id(Query::parse(query)?.get("versionId"))?;
         Ok(Self { bucket, key: key.to_owned(), version })
     }
 }
@@ -234,7 +234,7 @@ fn copied(source: &FoundObject, written: &ObjectWritten) -> Reply {
 
 pub(crate) fn write_source_version(reply: &mut Reply, source: &FoundObject) {
     if source.bucket.versioning != Versioning::Never {
-        let version = version_id::text(source.version, source.is_null);
+        let version = versioning::id_text(source.version, source.is_null);
         reply::insert(reply.headers_mut(), COPY_SOURCE_VERSION_ID, version);
     }
 }

@@ -4,9 +4,10 @@ use http::{HeaderValue, StatusCode};
 use onggi_cluster::metadata::object::command::WriteCondition;
 use onggi_cluster::metadata::outcome::{ObjectDeleted, Refusal};
 
-use crate::s3::bucket::is_forced;
+use crate::s3::bucket::{is_forced, versioning};
 use crate::s3::conditional::{self, if_match};
 use crate::s3::error::{Result, S3Error};
+use crate::s3::guests;
 use crate::s3::members::Document;
 use crate::s3::object_lock::{self, bypasses_governance};
 use crate::s3::reply::{self, Reply};
@@ -15,7 +16,6 @@ use crate::s3::request_body::DocumentProof;
 use crate::s3::service_error::{DELETE_MARKER, VERSION_ID};
 use crate::s3::xml::reader::{malformed, parse};
 use crate::s3::xml::writer::XmlWriter;
-use crate::s3::{guests, version_id};
 use crate::services::object_service::Deletion;
 use crate::services::{Error, ObjectKey, Services};
 
@@ -37,7 +37,7 @@ pub struct DeleteRequest {
 #[derive(Debug, PartialEq)]
 pub struct DeleteEntry {
     pub key: String,
-    /// The unparsed ID. If `version_id::parse` refuses it, only this key fails.
+    /// The unparsed ID. If `versioning::parse_id` refuses it, only this key fails.
     pub version_id: Option<String>,
     pub condition: WriteCondition,
     /// The key has a condition for directory buckets, which results in status 501 for it.
@@ -121,7 +121,7 @@ pub async fn delete_object(services: &Services, request: Request) -> Result<Repl
     let deleted = services.objects.delete(&request.principal, &target.bucket, deletion, bypass).await?;
     let mut reply = reply::empty(StatusCode::NO_CONTENT);
     if let Some(version) = deleted.version {
-        reply::insert(reply.headers_mut(), VERSION_ID, version_id::text(version, deleted.is_null));
+        reply::insert(reply.headers_mut(), VERSION_ID, versioning::id_text(version, deleted.is_null));
     }
     if deleted.delete_marker {
         reply.headers_mut().insert(DELETE_MARKER, HeaderValue::from_static("true"));
@@ -168,14 +168,14 @@ fn deletion(entry: &DeleteEntry) -> Result<Deletion> {
     if entry.not_implemented {
         return Err(S3Error::not_implemented("A condition on the size or time of an object"));
     }
-    let version = version_id::parse(entry.version_id.as_deref())?;
+    let version = versioning::parse_id(entry.version_id.as_deref())?;
     Ok(Deletion { key: ObjectKey::parse(entry.key.as_str())?, version, condition: entry.condition.clone() })
 }
 
 /// Returns the next result. `decided` has one for each valid deletion, in the same order.
 fn deleted(decided: Option<Result<ObjectDeleted, Refusal>>) -> Result<DeletedObject> {
     let deleted = decided.unwrap_or(Err(Refusal::NoSuchKey)).map_err(Error::Refused)?;
-    let version = deleted.version.map(|version| version_id::text(version, deleted.is_null));
+    let version = deleted.version.map(|version| versioning::id_text(version, deleted.is_null));
     Ok(DeletedObject {
         delete_marker: deleted.delete_marker,
         delete_marker_version_id: version.filter(|_| deleted.delete_marker),

@@ -4,6 +4,7 @@ use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::query::{ListVersions, ListedVersion};
 use onggi_cluster::metadata::object::{ChecksumAlgorithm, ChecksumType, ETag, StorageClass, VersionKind};
 
+use crate::s3::bucket::versioning;
 use crate::s3::error::{Result, S3Error};
 use crate::s3::headers::storage_class_name;
 use crate::s3::listing::Listing;
@@ -12,7 +13,7 @@ use crate::s3::request::Request;
 use crate::s3::timestamp::iso_8601;
 use crate::s3::xml::writer::XmlWriter;
 use crate::s3::xml::{KeyEncoding, Owner, write_checksum_kind};
-use crate::s3::{etag, owner, version_id};
+use crate::s3::{etag, owner};
 use crate::services::Services;
 
 pub struct VersionEntry<'a> {
@@ -130,7 +131,7 @@ fn after(key_marker: &str, version_marker: &str) -> Result<Option<(String, Versi
             Err(S3Error::invalid_argument(message, "version-id-marker", version))
         }
         (key, "") => Ok(Some((key.to_owned(), VersionSelector::Latest))),
-        (key, version) => Ok(Some((key.to_owned(), version_id::parse(Some(version))?))),
+        (key, version) => Ok(Some((key.to_owned(), versioning::parse_id(Some(version))?))),
     }
 }
 
@@ -147,7 +148,7 @@ fn entry(version: &ListedVersion) -> VersionEntry<'_> {
     };
     VersionEntry {
         key: &version.key,
-        version_id: version_id::text(record.version, record.is_null),
+        version_id: versioning::id_text(record.version, record.is_null),
         is_latest: version.is_latest,
         modified_ms: record.modified_ms,
         object,

@@ -6,8 +6,7 @@ use Marker::{CopySource, ElsewhereOnly, Form, ListType2, Plain, Query, QueryWith
 use Support::{AlwaysEmpty, Enforced, NotImplemented};
 
 use crate::s3::bucket::{
-    self, access, acl, cors, encryption, lifecycle, logging, notification, policy, replication, tagging, versioning,
-    website,
+    self, access, acl, cors, encryption, lifecycle, logging, notification, replication, tagging, versioning, website,
 };
 use crate::s3::error::{Result, S3Error};
 use crate::s3::members::Document;
@@ -154,11 +153,11 @@ operations! {
     GetBucketCors Get Bucket Query("cors") => cors::get_bucket_cors, policy [GetBucketCORS];
     PutBucketCors Put Bucket Query("cors") => cors::put_bucket_cors, policy [PutBucketCORS], document cors::DOCUMENT;
     DeleteBucketCors Delete Bucket Query("cors") => cors::delete_bucket_cors, policy [PutBucketCORS];
-    GetBucketPolicy Get Bucket Query("policy") => policy::get_bucket_policy, policy [GetBucketPolicy];
-    PutBucketPolicy Put Bucket Query("policy") => policy::put_bucket_policy, policy [PutBucketPolicy];
-    DeleteBucketPolicy Delete Bucket Query("policy") => policy::delete_bucket_policy, policy [DeleteBucketPolicy];
+    GetBucketPolicy Get Bucket Query("policy") => access::get_bucket_policy, policy [GetBucketPolicy];
+    PutBucketPolicy Put Bucket Query("policy") => access::put_bucket_policy, policy [PutBucketPolicy];
+    DeleteBucketPolicy Delete Bucket Query("policy") => access::delete_bucket_policy, policy [DeleteBucketPolicy];
     GetBucketPolicyStatus Get Bucket Query("policyStatus")
-        => policy::get_bucket_policy_status, policy [GetBucketPolicyStatus];
+        => access::get_bucket_policy_status, policy [GetBucketPolicyStatus];
     GetPublicAccessBlock Get Bucket Query("publicAccessBlock")
         => access::get_public_access_block, policy [GetBucketPublicAccessBlock];
     PutPublicAccessBlock Put Bucket Query("publicAccessBlock")

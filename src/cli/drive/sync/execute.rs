@@ -23,10 +23,9 @@ use super::state::{Change, State};
 use super::tree::{
     Local, LocalFile, LocalItem, Remote, RemoteFile, RemoteItem, Synced, Tree, Trees, below, key, name_of, parent_of,
 };
-use crate::cli::drive::client::{DriveClient, Refused, is_passing};
+use crate::cli::drive::client::{DriveClient, Entry, File, Refused, is_passing};
 use crate::cli::drive::download::{Wanted, fetch_part};
 use crate::cli::drive::entries;
-use crate::cli::drive::message::{Entry, File};
 use crate::cli::drive::session::{Base, PIECE_BYTES, SessionKind, UploadSession};
 use crate::cli::drive::upload::rfc3339;
 use crate::percent::segment;

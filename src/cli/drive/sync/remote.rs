@@ -9,8 +9,7 @@ use serde_json::json;
 
 use super::disk::HIDDEN;
 use super::tree::{Remote, RemoteFile, RemoteItem, Tree, is_below, key, remove_below};
-use crate::cli::drive::client::{DriveClient, Refused};
-use crate::cli::drive::message::{Entry, File, Folder, Page};
+use crate::cli::drive::client::{DriveClient, Entry, File, Folder, Page, Refused};
 use crate::cli::drive::sync::scan::Excluded;
 
 const PAGE_ENTRIES: u32 = 2000;

@@ -62,7 +62,7 @@ pub async fn download_zip(
     let at = at(&asked.path).map_err(lookup("path"))?;
     let folder = api.drive().whole_folder(&actor, at).await.map_err(|error| refused(error.into()))?;
     let result = html::header_value(&json!({ "metadata": route_error::of_entry(&folder.entry) }));
-    let mut response = crate::files::operations::download_zip::answer(&api, &actor, folder).await?;
+    let mut response = crate::files::operations::download::zip_response(&api, &actor, folder).await?;
     if let Some(result) = result {
         response.headers_mut().insert(RESULT, result);
     }

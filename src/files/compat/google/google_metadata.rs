@@ -13,9 +13,9 @@ use crate::files::compat::google::files::UpdateQuery;
 use crate::files::compat::google::google_error::Result;
 use crate::files::entry_json::{self, EntryJson};
 use crate::files::error::DriveError;
-use crate::files::file_metadata::FileMetadata;
+use crate::files::file_metadata::{self, FileMetadata};
 use crate::files::router::DriveApi;
-use crate::files::{media_type, text_form};
+use crate::files::text_form;
 use crate::services::drive::actor::Actor;
 use crate::services::drive::entries::Entry;
 use crate::services::drive::name;
@@ -179,7 +179,7 @@ impl GoogleFile {
         let record = &entry.record;
         let head = record.file().map(|file| &file.head);
         let mime_type = match head {
-            Some(head) => media_type::of(head.headers.content_type.as_deref(), &name),
+            Some(head) => file_metadata::media_type(head.headers.content_type.as_deref(), &name),
             None => FOLDER_TYPE,
         };
         let version = match &record.kind {

@@ -29,10 +29,11 @@ use crate::files::operations::buckets::{Owner, Sent};
 use crate::files::operations::download::{ASK_AGAIN, disposition, insert, restrict};
 use crate::files::request::{Document, Origin};
 use crate::files::router::DriveApi;
-use crate::files::{media_type, text_form};
+use crate::files::{file_metadata, text_form};
 use crate::percent::segment;
+use crate::s3::bucket::versioning;
+use crate::s3::guests;
 use crate::s3::router::{Operation, Target};
-use crate::s3::{guests, version_id};
 use crate::services::object_service::{CopyOptions, Deletion};
 use crate::services::{BucketName, Error, ObjectKey, ObjectTarget, RESOLVE_ATTEMPTS_MAX};
 
@@ -105,9 +106,9 @@ impl ObjectJson {
         };
         let given = object.as_ref().and_then(|object| object.headers.content_type.as_deref());
         Self {
-            media_type: media_type::of(given, &key).to_owned(),
+            media_type: file_metadata::media_type(given, &key).to_owned(),
             key,
-            version: version_id::text(record.version, record.is_null),
+            version: versioning::id_text(record.version, record.is_null),
             latest,
             deleted: object.is_none(),
             size: object.as_ref().map_or(0, |object| object.bytes),
@@ -207,7 +208,7 @@ pub async fn versions(
     let said = [("prefix", key.as_str())];
     let principal = owner.admit(&api, Operation::ListObjectVersions, target, &said).await?.principal;
     let after = match before {
-        Some(version) => Some((key.clone(), version_id::parse(Some(&version))?)),
+        Some(version) => Some((key.clone(), versioning::parse_id(Some(&version))?)),
         None => None,
     };
     let list = ListVersions { prefix: key.clone(), delimiter: None, after: None, limit: OBJECTS_MAX };
@@ -274,7 +275,7 @@ pub struct Version {
 
 impl Version {
     fn selector(&self) -> Result<VersionSelector> {
-        Ok(version_id::parse(self.version.as_deref())?)
+        Ok(versioning::parse_id(self.version.as_deref())?)
     }
 }
 
@@ -338,7 +339,7 @@ pub async fn delete(
         match deleted {
             Ok(deleted) => {
                 let mark = deleted.version.filter(|_| deleted.delete_marker);
-                DeletedObject { key, mark: mark.map(|mark| version_id::text(mark, deleted.is_null)), error: None }
+                DeletedObject { key, mark: mark.map(|mark| versioning::id_text(mark, deleted.is_null)), error: None }
             }
             Err(error) => DeletedObject { key, mark: None, error: Some(error.message) },
         }
@@ -375,7 +376,7 @@ async fn copy_over(api: &DriveApi, owner: &Owner, object: ObjectTarget, version:
     let target = || Target::Object { bucket: object.bucket.clone(), key: object.key.as_str().to_owned() };
     owner.admit(api, Operation::GetObject, target(), &[("versionId", version)]).await?;
     let principal = owner.admit(api, Operation::PutObject, target(), &[]).await?.principal;
-    let (selector, objects) = (version_id::parse(Some(version))?, &api.services().objects);
+    let (selector, objects) = (versioning::parse_id(Some(version))?, &api.services().objects);
     for _ in 0..RESOLVE_ATTEMPTS_MAX {
         let source = objects.find(&principal, &object, selector).await?;
         let redirect = source.object.headers.website_redirect_location.clone();
@@ -456,7 +457,7 @@ pub async fn link(
     let version = asked.version.as_deref();
     let said: Vec<_> = version.map(|version| ("versionId", version)).into_iter().collect();
     let principal = owner.admit(&api, Operation::GetObject, target, &said).await?.principal;
-    api.services().objects.find(&principal, &object, version_id::parse(version)?).await?;
+    api.services().objects.find(&principal, &object, versioning::parse_id(version)?).await?;
     let (base, key, life) =
         (api.s3_address(&origin), api.drive_key(principal.user), Duration::from_secs(asked.seconds));
     let signed = api.presigner().download(&base, &key, &object, version, life);

@@ -1,12 +1,12 @@
-//! Share links: create, list and revoke.
+//! Commands for sharing: links, the members of a folder, and the folders that others share with the user.
 
 use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::client::DriveClient;
 use super::entries::text;
-use super::members;
 use crate::cli::drive::rewind;
 use crate::cli::{output, password};
 
@@ -53,7 +53,7 @@ pub async fn share(client: &DriveClient, arguments: ShareArguments, json: bool) 
                 bail!("the role `drop` is only for links: share with a user as viewer or editor")
             }
         };
-        return members::share(client, &path, &user, role, json).await;
+        return add_member(client, &path, &user, role, json).await;
     }
     let mut asked = json!({ "path": path, "role": role.to_possible_value().map(|role| role.get_name().to_owned()) });
     if let Some(expires) = expires {
@@ -74,7 +74,7 @@ pub async fn share(client: &DriveClient, arguments: ShareArguments, json: bool) 
 }
 
 /// Lists the links of one entry, or all links.
-pub async fn list(client: &DriveClient, path: Option<String>, json: bool) -> Result<()> {
+pub async fn list_links(client: &DriveClient, path: Option<String>, json: bool) -> Result<()> {
     let (mut links, mut cursor) = (Vec::new(), Value::Null);
     loop {
         let page: Value = client.call("/links/list", &json!({ "path": path, "cursor": cursor })).await?;
@@ -103,7 +103,76 @@ pub async fn list(client: &DriveClient, path: Option<String>, json: bool) -> Res
     Ok(())
 }
 
-pub async fn revoke(client: &DriveClient, id: &str, json: bool) -> Result<()> {
+pub async fn revoke_link(client: &DriveClient, id: &str, json: bool) -> Result<()> {
     let _: Value = client.call("/links/revoke", &json!({ "id": id })).await?;
     output::done(json, "the link was revoked")
+}
+
+#[derive(Deserialize)]
+struct SharedFolders {
+    folders: Vec<SharedFolder>,
+}
+
+#[derive(Deserialize, Serialize)]
+struct SharedFolder {
+    root: String,
+    name: String,
+    owner: String,
+    role: String,
+    since: String,
+}
+
+/// Shares a folder with a user. `role` is "viewer" or "editor".
+async fn add_member(client: &DriveClient, path: &str, user: &str, role: &str, json: bool) -> Result<()> {
+    let member: Value = client.call("/members/set", &json!({ "path": path, "user": user, "role": role })).await?;
+    if json {
+        return output::print_json(&member);
+    }
+    println!("{path} is shared with {user}, who can see it with `onggi drive shared`");
+    Ok(())
+}
+
+pub async fn list_members(client: &DriveClient, path: &str, json: bool) -> Result<()> {
+    let answer: Value = client.call("/members/list", &json!({ "path": path })).await?;
+    if json {
+        return output::print_json(&answer["members"]);
+    }
+    let members = answer["members"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let row = |member: &Value| [&member["user"], &member["role"], &member["since"]].map(text).to_vec();
+    let rows: Vec<_> = members.iter().map(row).collect();
+    print!("{}", output::table(&["USER", "ROLE", "SINCE"], &rows));
+    Ok(())
+}
+
+pub async fn remove_member(client: &DriveClient, path: &str, user: &str, json: bool) -> Result<()> {
+    let _: Value = client.call("/members/remove", &json!({ "path": path, "user": user })).await?;
+    output::done(json, &format!("{user} was removed from the folder"))
+}
+
+/// Lists the folders that other users share with this one.
+pub async fn shared(client: &DriveClient, json: bool) -> Result<()> {
+    let SharedFolders { folders } = client.call("/shared/list", &json!({})).await?;
+    if json {
+        return output::print_json(&folders);
+    }
+    let row = |folder: &SharedFolder| {
+        let name = format!("{}/{}", folder.owner, folder.name);
+        vec![name, folder.role.clone(), folder.since.clone(), folder.root.clone()]
+    };
+    let rows: Vec<_> = folders.iter().map(row).collect();
+    print!("{}", output::table(&["FOLDER", "ROLE", "SINCE", "ROOT"], &rows));
+    Ok(())
+}
+
+/// Returns the root ID of a shared folder. `folder` is `OWNER/NAME`, as listed by `shared`, or the root ID itself.
+pub async fn root_of(client: &DriveClient, folder: &str) -> Result<String> {
+    let SharedFolders { folders } = client.call("/shared/list", &json!({})).await?;
+    let is_named =
+        |shared: &&SharedFolder| shared.root == folder || format!("{}/{}", shared.owner, shared.name) == folder;
+    let named: Vec<&SharedFolder> = folders.iter().filter(is_named).collect();
+    match named[..] {
+        [one] => Ok(one.root.clone()),
+        [] => bail!("no folder `{folder}` is shared with you: run `onggi drive shared` to list the folders that are"),
+        _ => bail!("`{folder}` is ambiguous: use the ROOT that `onggi drive shared` shows instead"),
+    }
 }
