@@ -1,4 +1,4 @@
-//! Facts about a request that the conditions of bucket policies compare (docs/s3/policies.md).
+//! Facts about a request that the conditions of bucket policies compare (docs/s3/access-control.md).
 
 use std::time::SystemTime;
 

@@ -1,4 +1,4 @@
-//! Guests: the permissions that an operation needs in another user's bucket (docs/s3/policies.md, docs/s3/acls.md).
+//! Guests: the permissions that an operation needs in another user's bucket (docs/s3/access-control.md).
 //! Does not own: which operations can be allowed to others (`router::operation`), and the decision (`services::access`).
 //! Invariant: before an operation runs in the owner's name, all permissions that it needs have been checked, but for one
 //! that the ACL of the object must give. Services check that one (`Principal::needs`).

@@ -1,5 +1,5 @@
-//! Access: who may do what in a bucket, by its owner, its policy, the access control lists (ACLs) of bucket and object,
-//! the public access block and the object ownership (docs/s3/acls.md).
+//! Access: decides a request by the bucket's owner, its policy, the access control lists (ACLs) of bucket and object,
+//! the public access block and the object ownership (docs/s3/access-control.md).
 //! Owns: the decision, and which ACL a bucket accepts. Both are pure functions.
 //! Does not own: what a policy says (`bucket_policy`), finding the records (`policy_service`).
 //! Invariant: a request is refused unless one of them allows it, and a Deny of the policy always wins.

@@ -1,5 +1,5 @@
-//! Policies: what the owner of a bucket permits others to do in it (docs/s3/policies.md), and what a limited access key
-//! may do (docs/accounts.md).
+//! Policies: the rights that the owner of a bucket gives others (docs/s3/access-control.md), and those of a limited
+//! access key (docs/accounts.md).
 //! Owns: the decision, which is a pure function.
 //! Does not own: which actions a request needs (each API), in whose name they are done (`policy_service`).
 //! Invariant: nothing is allowed without a statement that allows it, and a Deny always wins. Elements that would not be

@@ -1,6 +1,10 @@
-//! Policy service: who besides its owner may use a bucket, and in whose name (docs/s3/policies.md, docs/s3/acls.md).
+//! Policy service: admits guests to a bucket, in the name of its owner (docs/s3/access-control.md).
 //! Owns: which policy may be set, and finding the records that apply. Does not own: the decision (`access`).
 //! Invariant: whoever acts in the name of another user only does what that user's bucket allows (`Admission`).
+//!
+//! For each request of a guest, one linearizable read returns the access settings of the bucket. If only the object's
+//! ACL can admit the guest, both are read together. An ACL is in the same log entry as its object, so nobody sees one
+//! without the other. Requests in progress keep the rights that they began with.
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -1,6 +1,11 @@
 //! Keeps a user's file tree the same in this region and in another one (docs/internals/regions.md).
 //! Owns: what is compared, and how, where and in which order differences are resolved.
 //! Does not own: how a change modifies a tree, and the records about both sides (`metadata::apply`).
+//!
+//! A run reads a page of both feeds, looks at these entries on both sides, plans (a pure function) and makes ordinary
+//! tree changes, each only if its entry is unchanged. Nothing is planned without an answer from both sides. One command
+//! then records twins and feed positions and names the previous step, so an overtaken leader records nothing. Folders
+//! go into the trash last, when neither feed has news.
 
 mod keeper;
 mod local;

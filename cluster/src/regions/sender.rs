@@ -1,8 +1,16 @@
 //! Sends the outboxes of all buckets whose owner's group this node leads.
 //! Owns: which buckets are checked.
-//! Does not own: to which destinations rows are sent (`outbox`), in which order (`rows`), and what is sent of a version
-//! (`delivery`).
+//! Does not own: to which destinations rows are sent (`bucket_state`), in which order (`rows`), and what is sent of a
+//! version (`delivery`).
 //! Invariant: if two nodes believe that they lead a group, both do the same work, and it takes effect once.
+//!
+//! Rows are sent from the front of an outbox. There is no cursor: a new leader begins with the existing rows. A row
+//! names a version, not a change. A row for tags carries only them, so it never restores a deleted version.
+//!
+//! A large version is an upload at the destination, in its own parts or in pieces of 16 MiB, and pieces that have
+//! arrived are not sent again. Each piece is verified when it is read and when it arrives; the MD5 of the whole is
+//! taken from the source. A node there stores the bytes and proposes `PutReplica`. If the ID exists, at most its tags
+//! change. The sender then deletes the rows and sets the replication status of the version.
 
 mod bucket_list;
 mod bucket_state;

@@ -1,4 +1,4 @@
-//! POST policies: the conditions on uploads by a signed browser form (Amazon S3 API Reference, "Creating a POST Policy").
+//! POST policies: the conditions of a signed browser form (Amazon S3 API Reference, "Creating a POST Policy").
 //! Invariant: a condition covers every field that has a meaning, and all conditions are met.
 
 use std::future::Future;

@@ -1,4 +1,4 @@
-//! Static websites: the setting of a bucket, and the requests of browsers for its host (docs/s3/websites.md).
+//! Static websites: the setting of a bucket, and the requests of browsers for its host (docs/s3/access-control.md).
 //! Owns: which object, redirect or error page answers a path. Does not own: who may read an object. Every request is an
 //! anonymous GetObject, whatever credentials it has.
 

@@ -177,13 +177,11 @@ fn compatibility_page_is_made_from_the_table() {
     page.push_str(
         "\n`PostObject` is the upload by a browser form, `Preflight` the CORS preflight. `ListTagsForResource`, `TagResource` and\n\
          `UntagResource` belong to S3 Control, with which Terraform reads and writes the tags of buckets; Onggi has nothing else of that API.\n\n\
-         More about [signatures](authentication.md), [bucket policies](policies.md), [access control lists](acls.md),\n\
-         [lifecycle rules](lifecycle.md), [Object Lock](lifecycle.md#object-lock), [replication rules](replication.md#rules), and\n\
-         [each header, parameter and element of requests](requests.md).\n\n\
+         [Requests](requests.md) lists each header, parameter and element.\n\n\
          Requests to the web port (9001) answer 400 `InvalidRequest`, which names the S3 port. Over HTTP/1.1, header names are spelled as\n\
          on AWS (`ETag`, `x-amz-request-id`), because some clients search the text of a reply.\n\n\
          **A conditional write is decided in the region that receives it.** If two clients write to two regions at once, both may\n\
-         succeed, and the later write becomes the latest version ([guarantees](replication.md#guarantees)).\n",
+         succeed, and the later write becomes the latest version ([guarantees](../operate/regions.md#guarantees)).\n",
     );
     page.push_str(
         "\n## Checksums\n\n\

@@ -65,7 +65,7 @@ impl Owner {
 // Creates the destination bucket of a rule in a region that receives the accounts, and gives it the settings of the
 // source.
 // Owns: the settings that each destination has confirmed, and how long a destination that refused them is left alone.
-// Does not own: versions (`outbox`). Where no settings are sent, versions go to a bucket that somebody has created
+// Does not own: versions (`rows`). Where no settings are sent, versions go to a bucket that somebody has created
 // there.
 
 /// Cheap to clone.
