@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::endpoint::Endpoint;
-use crate::s3::{LoadOptions, Report, StoredObjects};
+use crate::s3::{LoadOptions, Report, StoredObjects, parse_bytes};
 use crate::table::Table;
 use server::{Product, Server, Setup};
 
@@ -26,6 +26,9 @@ const LOADS: [Load; 3] = [
     Load { name: "1 MiB", bytes: 1 << 20, clients: 16 },
     Load { name: "64 MiB", bytes: 64 << 20, clients: 4 },
 ];
+const REBUILT: Load = Load { name: "16 MiB", bytes: 16 << 20, clients: 4 };
+/// Far below the most that a node can do, so that a delay is the rebuild's.
+const SMALL_PUTS_PER_SECOND: f64 = 500.0;
 /// One run of PUTs stores at most this part of the free space. There are six such runs, and the disks that are left
 /// must have room for copies of all of them.
 const PART_OF_FREE_SPACE: u64 = 32;
@@ -58,6 +61,9 @@ pub struct DisksOptions {
     /// Lose the last disk, measure again, and wait until Onggi has all copies again.
     #[arg(long)]
     lose: bool,
+    /// Store so much in a new Onggi, lose the last disk, and measure its rebuild with only small writes beside it.
+    #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
+    rebuild: Option<u64>,
 }
 
 struct Load {
@@ -122,6 +128,9 @@ async fn measure(setup: &Setup, options: &DisksOptions, results: &mut Results) -
         let server = Server::start(setup).await?;
         results.add("room for one user, GiB", probes::room_gib(&server.endpoint).await?);
     }
+    if let Some(bytes) = options.rebuild.filter(|_| setup.product == Product::Onggi) {
+        rebuild(&Server::start(setup).await?, bytes, options.seconds, results).await?;
+    }
     let server = Server::start(setup).await?;
     let bytes_max = setup.free_bytes()? / PART_OF_FREE_SPACE;
     let mut stored = Vec::new();
@@ -171,6 +180,30 @@ async fn lose(
     Ok(())
 }
 
+async fn rebuild(server: &Server, bytes: u64, seconds: f64, results: &mut Results) -> anyhow::Result<()> {
+    let monitor = server.monitor.clone().context("this release does not report its copies")?;
+    let (objects, _) = StoredObjects::put(&server.endpoint, REBUILT.puts(f64::from(u16::MAX), bytes)).await?;
+    let small = async || {
+        let puts = LoadOptions { rate: Some(SMALL_PUTS_PER_SECOND), ..LOADS[0].puts(seconds, u64::MAX) };
+        anyhow::Ok(StoredObjects::put(&server.endpoint, puts).await?.1)
+    };
+    results.add_run("before a rebuild: PUT 4 KiB", &small().await?);
+    let mut before = monitor.stored_bytes().await?;
+    let lost_bytes = before.pop().context("the server has no disk")?;
+    server.lose_disk()?;
+    monitor.wait_for_move().await?;
+    let begun = Instant::now();
+    results.add_run("during a rebuild: PUT 4 KiB", &small().await?);
+    ensure!(monitor.is_moving().await?, "the rebuild was too short for the small writes: store more");
+    let time = monitor.clone().repaired_after(begun).await?;
+    let after: u64 = monitor.stored_bytes().await?.iter().take(before.len()).sum();
+    results.add("rebuild: lost MiB", lost_bytes as f64 / f64::from(1 << 20));
+    results.add("rebuild: s", time.as_secs_f64());
+    results.add("rebuild: written per lost byte", (after - before.iter().sum::<u64>()) as f64 / lost_bytes as f64);
+    results.add("rebuild: objects read back whole, %", whole_percent(&server.endpoint, &[objects]).await?);
+    Ok(())
+}
+
 async fn whole_percent(endpoint: &Endpoint, stored: &[StoredObjects]) -> anyhow::Result<f64> {
     let (mut whole, mut all) = (0, 0);
     for objects in stored {
@@ -180,7 +213,7 @@ async fn whole_percent(endpoint: &Endpoint, stored: &[StoredObjects]) -> anyhow:
     Ok(whole as f64 / all as f64 * 100.0)
 }
 
-/// What was measured of one server.
+/// The measurements of one server.
 struct Results {
     product: Product,
     figures: Vec<Figure>,

@@ -265,6 +265,30 @@ impl Monitor {
         bail!("copies are still missing {REPAIR_MAX:?} after the loss of a disk")
     }
 
+    pub async fn is_moving(&self) -> anyhow::Result<bool> {
+        Ok(self.status().await?["safety"]["volumes_moving"].as_u64() > Some(0))
+    }
+
+    pub async fn wait_for_move(&self) -> anyhow::Result<()> {
+        let begun = Instant::now();
+        while !self.is_moving().await.unwrap_or(false) {
+            ensure!(begun.elapsed() < START_MAX, "no rebuild has begun after {START_MAX:?}");
+            sleep(POLL).await;
+        }
+        Ok(())
+    }
+
+    /// Returns the bytes that were written to the extents of each disk, in the order of the directories.
+    pub async fn stored_bytes(&self) -> anyhow::Result<Vec<u64>> {
+        let status = self.status().await?;
+        let of_disk = |data_dir: &PathBuf| {
+            let disk =
+                status["drives"].as_array()?.iter().find(|disk| disk["data_dir"].as_str() == data_dir.to_str())?;
+            Some(disk["chunks"]["live_bytes"].as_u64()? + disk["chunks"]["dead_bytes"].as_u64()?)
+        };
+        self.data_dirs.iter().map(of_disk).collect::<Option<_>>().context("the status lacks a disk")
+    }
+
     fn uses_all_disks(&self, status: &Value) -> bool {
         let disks = status["drives"].as_array().map_or(&[][..], Vec::as_slice);
         disks.len() == self.data_dirs.len() && disks.iter().all(|disk| disk["failure"].is_null())
