@@ -1,7 +1,7 @@
 //! Fill: what a server has at scale, made without the bytes of the objects and without the cost of HTTP. The server is stopped meanwhile; the bucket is root's.
 //! `cargo run --release -p onggi-cluster --example fill -- DATA_DIRECTORY BUCKET objects COUNT`: objects of 64 KiB with keys of 64 bytes.
 //! `cargo run --release -p onggi-cluster --example fill -- DATA_DIRECTORY BUCKET parts COUNT KEY UPLOAD`: parts of 5 MiB of an upload.
-//! What compresses badly in real life does here: a third of each key, MD5, checksum, and the ids of blobs and versions are random.
+//! The same parts compress badly as in real life: a third of each key, MD5, checksum, and the ids of blobs and versions are random.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -32,7 +32,7 @@ const DEEP_FILES: u64 = 100_000;
 const FLAT_FILES: [u64; 2] = [1_000, 1_000_000];
 /// By one command.
 const COPIED_FILES: u64 = 900;
-/// Of a step of a larger copy, as the services make it.
+/// The size of a step of a larger copy, as the services make it.
 const STEP_ENTRIES: usize = 1_000;
 const REPEATS: usize = 20;
 

@@ -123,7 +123,7 @@ pub struct Key {
     pub enabled: bool,
     pub description: String,
     pub created_ms: u64,
-    /// What a limited key may do.
+    /// The rights of a limited key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub policy: Option<String>,
     /// The IAM user that the key belongs to. Its policies apply.

@@ -113,7 +113,7 @@ struct Queue {
     waiting: Vec<(Job, Sender<Turn>)>,
 }
 
-/// What a caller waits for.
+/// The answer that a caller waits for.
 enum Turn {
     Hashed(Md5State),
     /// The thread that was hashing has ended. The caller takes its place.

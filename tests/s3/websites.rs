@@ -1,4 +1,4 @@
-//! Static websites (docs/s3/websites.md), as a browser sees them.
+//! Static websites (docs/s3/access-control.md), as a browser sees them.
 
 use aws_sdk_s3::types::{
     Condition, ErrorDocument, IndexDocument, ObjectCannedAcl, Redirect, RedirectAllRequestsTo, RoutingRule,

@@ -134,7 +134,7 @@ pub enum GrantKind {
     Code(CodeTerms),
 }
 
-/// What the client must present with a code (RFC 7636), and which sign-in it gets.
+/// The challenge that the client must meet with a code (RFC 7636), and the sign-in that it gets.
 #[derive(Clone, Debug, PartialEq, Field)]
 pub struct CodeTerms {
     /// SHA-256 of the code verifier.

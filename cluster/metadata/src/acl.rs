@@ -1,5 +1,5 @@
 //! Access control lists (ACLs) of buckets and of versions of objects: whom they name, and with which permission
-//! (docs/s3/acls.md).
+//! (docs/s3/access-control.md).
 //! Owns: the lists and their encoding, and the change of a version's list.
 //! Does not own: who may set a list, and what it allows together with policy and settings (`services::access`).
 

@@ -69,7 +69,7 @@ pub struct LogTarget {
     pub keys: LogKeys,
 }
 
-/// What follows the prefix in the keys of access logs.
+/// The part of the keys of access logs that follows the prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Field)]
 pub enum LogKeys {
     /// The time of delivery.
@@ -119,7 +119,7 @@ pub enum Versioning {
     Revisions,
 }
 
-/// Access to the bucket that the owner gives others (docs/s3/policies.md).
+/// Access to the bucket that the owner gives others (docs/s3/access-control.md).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Record)]
 #[record("bucket policy record", version = 2)]
 pub struct BucketPolicyRecord {
@@ -147,10 +147,10 @@ pub enum Ownership {
     /// The owner of the bucket owns all objects, and lists have no effect.
     #[tag(1)]
     BucketOwnerEnforced,
-    /// Who writes an object owns it, unless the request gives it to the owner of the bucket.
+    /// The writer of an object owns it, unless the request gives it to the owner of the bucket.
     #[tag(2)]
     BucketOwnerPreferred,
-    /// Who writes an object owns it.
+    /// The writer of an object owns it.
     #[tag(3)]
     ObjectWriter,
 }
@@ -199,7 +199,7 @@ pub enum BucketSetting {
     /// The default for new versions. Also enables Object Lock, which cannot be disabled again.
     #[tag(41)]
     ObjectLock(Option<DefaultRetention>),
-    /// Of new objects whose request does not ask for it.
+    /// Applies to new objects whose request does not ask for it.
     #[tag(88)]
     Encryption(bool),
     /// In bytes; `None` removes it.

@@ -16,7 +16,7 @@ pub const USER_NAME_CHARACTERS: usize = 64;
 pub const DESCRIPTION_BYTES: usize = 256;
 /// Names of devices and of OAuth clients.
 pub const CLIENT_NAME_CHARACTERS: usize = 100;
-/// Of one account, which reads all of them to create another.
+/// The limit for one account, which reads all of them to create another.
 pub const IAM_USERS: usize = 5_000;
 pub const IAM_POLICIES: usize = 100;
 /// Groups of an IAM user and policies attached to it, together.

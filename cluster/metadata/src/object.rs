@@ -34,7 +34,7 @@ pub struct VersionRecord {
     pub options: VersionOptions,
 }
 
-/// What the writer of a version may choose since format level 2.
+/// The options of a version that exist since format level 2.
 #[derive(Clone, Debug, Default, PartialEq, Field)]
 pub struct VersionOptions {
     /// `None`: the version belongs to the owner of the bucket and is private.

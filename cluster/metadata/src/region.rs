@@ -35,7 +35,7 @@ impl RegionRecord {
 
 // Other regions, and the tokens with which they are peered.
 
-/// What two regions tell each other about themselves.
+/// The description by which a region introduces itself to another one.
 #[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
 #[record("region")]
 pub struct NewRegion {

@@ -106,7 +106,7 @@ pub struct RuleFilter {
     pub tags: Pairs,
 }
 
-/// What is known about a version in other places.
+/// The replication state of a version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
 pub struct Replication {
     pub state: ReplicationState,
@@ -172,7 +172,7 @@ pub struct OutboxCounts {
     pub rows_max: u64,
 }
 
-/// What is known about a version that does not exist here.
+/// The replication state of a version that does not exist here.
 #[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
 #[record("absent version record")]
 pub struct AbsentVersionRecord {

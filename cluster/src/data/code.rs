@@ -173,7 +173,7 @@ mod tests {
         shard.concat().into()
     }
 
-    /// What a release wrote must be restored by every later one.
+    /// Shards that a release wrote must be restored by every later one.
     #[test]
     fn the_shards_of_a_chunk_stay_as_they_are() {
         let payload = [Bytes::from_static(&[0x01, 0x80, 0xFF, 0x10]), Bytes::from_static(&[0x20, 0x53, 0xCA])];

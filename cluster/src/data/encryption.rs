@@ -72,7 +72,7 @@ fn mac(key: &[u8; 32], message: &[u8]) -> [u8; 32] {
     mac.finalize().into_bytes().into()
 }
 
-/// What the data path of a node knows about encryption.
+/// The encryption settings of a node's data path.
 #[derive(Clone, Debug)]
 pub struct Encryption {
     pub options: EncryptionOptions,

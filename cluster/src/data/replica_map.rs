@@ -14,7 +14,7 @@ use crate::metadata::membership::partition_map::PartitionMap;
 use crate::metadata::membership::{GroupRecord, RangeRecord};
 use crate::metadata::volume::{Holds, VolumeRecord, newcomers, old_part};
 
-/// What decides which nodes have some bytes.
+/// The group or volume whose nodes have some bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Holder {
     /// The bytes are with the group of their owner, and move with it.

@@ -48,7 +48,7 @@ pub struct Rooms {
     peers: Peers,
     replicas: ReplicaMapWatch,
     others: Arc<RwLock<BTreeMap<NodeId, Room>>>,
-    /// Of this node. Counting them takes a look at each extent, too long for each upload.
+    /// This node's own figure is kept, because counting looks at each extent, which takes too long for each upload.
     used_bytes: Arc<AtomicU64>,
     arrived: Arc<Mutex<BTreeMap<VolumeId, u64>>>,
     arrived_bytes: Arc<AtomicU64>,

@@ -220,7 +220,7 @@ impl Seats {
         let (mut unnamed, mut failed) = (BTreeSet::new(), Vec::new());
         let closed = missing.iter().filter(|(_, is_open, _)| !is_open).map(|(blob, ..)| *blob);
         for (group, blobs) in self.parts.names.by_group(closed) {
-            // What has no name would be fetched again after each sweep, until every seat has been swept.
+            // A blob without a name would be fetched again after each sweep, until every seat has been swept.
             unnamed.extend(self.parts.names.unnamed(group, blobs).await?);
         }
         missing.retain(|(blob, ..)| !unnamed.contains(blob));

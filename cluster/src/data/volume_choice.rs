@@ -11,7 +11,7 @@ use crate::id::{NodeId, VolumeId};
 /// How often a volume is drawn before all of them are looked at.
 const DRAWS: usize = 8;
 
-/// What is known about a disk: whether it is up, and its last known room.
+/// Returns whether a disk is up, and its last known room.
 pub type Look<'a> = &'a dyn Fn(NodeId) -> (bool, Option<Room>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -251,7 +251,7 @@ impl Destination {
         Self { node, chunks, remote, replicas, rooms, random, blobs, repairs, counters, background }
     }
 
-    /// Of the volumes that take new blobs. 0: they all have copies.
+    /// Returns the most data shards of a volume that takes new blobs, or 0 if all have copies.
     pub fn data_shards_max(&self) -> u8 {
         self.replicas.borrow().new_volumes().keys().last().copied().unwrap_or(0)
     }

@@ -191,7 +191,7 @@ impl MeshState {
         }
         let lane_of = |slot: &'a OnceLock<Lane>| slot.get_or_init(|| self.open_lane(node, class, &peer.health));
         let load = |slot: &OnceLock<Lane>| slot.get().map_or(0, Lane::load);
-        // Of equal ones the first is used, so that unnecessary ones are never opened.
+        // The first of equal ones is used, so that unnecessary ones are never opened.
         peer.bulk.iter().min_by_key(|slot| load(slot)).map_or(&peer.control, lane_of)
     }
 

@@ -31,7 +31,7 @@ pub struct Safety {
     pub room_bytes: u64,
     /// How these bodies are stored.
     pub layout: Layout,
-    /// Of the operator's code, if bodies do not get it at the moment.
+    /// The data shards of the operator's code, if bodies do not get it at the moment.
     pub unused_data_shards: Option<u8>,
 }
 

@@ -54,7 +54,7 @@ pub enum VolumeStep {
     },
 }
 
-/// What fails as a whole: a host, or a disk while there are fewer than three hosts.
+/// A unit fails as a whole. It is a host, or a disk while there are fewer than three hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Unit {
     Host(HostId),
@@ -72,7 +72,7 @@ struct Disks<'a> {
     seats: BTreeMap<NodeId, usize>,
 }
 
-/// What a new seat of a volume is for.
+/// The purpose of a new seat of a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Seat {
     /// It replaces another one, or belongs to a new volume. No other seat is on its unit.

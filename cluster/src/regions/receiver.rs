@@ -182,7 +182,7 @@ impl RegionReceiver {
         self.commit(place, replica, content).await
     }
 
-    /// What arrives from another region is always encrypted, because it may be so there.
+    /// A body from another region is always encrypted, because it may be so there.
     async fn store(&self, owner: OwnerKey, payload: Bytes) -> Result<NewContent> {
         let mut writer = self.data.blob_writer(owner, true);
         writer.push(payload).await?;

@@ -14,9 +14,9 @@ use crate::replication::DestinationId;
 use crate::tree::twins::{Side, SideEntry};
 
 pub trait Part {
-    /// What the function that writes the key takes.
+    /// The argument of the function that writes the key.
     type Given<'a>;
-    /// What parsing returns.
+    /// The result of parsing.
     type Parsed;
 
     fn write(given: Self::Given<'_>, key: &mut Vec<u8>);

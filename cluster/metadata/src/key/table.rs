@@ -103,7 +103,7 @@ macro_rules! keys {
 }
 
 keys! {
-    /// What a group keeps about itself.
+    /// The records that a group keeps about itself.
     GroupSpace => GroupKey {
         /// How far the log is applied; written with every batch.
         0x01 applied = Applied;

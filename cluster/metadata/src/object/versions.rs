@@ -14,7 +14,7 @@ use crate::object::{ETag, ObjectRecord, VersionKind, VersionOptions, VersionReco
 use crate::outcome::{ObjectDeleted, ObjectWritten, Refusal};
 use crate::replication::Replication;
 
-/// Who may delete a new version, and who may use it.
+/// The lock and the options of a new version.
 pub(crate) struct Access {
     /// See `new_lock`.
     pub(crate) lock: ObjectLock,

@@ -23,14 +23,14 @@ const WORTH_PART: u64 = 1000;
 /// How finely parts of a disk are compared. A small store on a large disk has its volumes evenly spread, too.
 const UNITS: i128 = 1_000_000_000_000_000;
 
-/// What the volumes on a disk have, or will have when all bytes are where they belong.
+/// The bytes that the volumes on a disk have, or will have when all bytes are where they belong.
 #[derive(Clone, Copy, Debug)]
 struct Fill {
     node: NodeId,
     stored_bytes: u64,
-    /// What the store can use of the disk.
+    /// The part of the disk that the store can use.
     usable_bytes: u64,
-    /// What can be added without using the part that is kept for new data.
+    /// The bytes that can be added without using the part that is kept for new data.
     spare_bytes: u64,
 }
 

@@ -377,7 +377,7 @@ fn second_copies_leave_room_for_new_data() {
 /// Sizes of volumes, and their moves until the disks are equally full.
 struct Bytes {
     sizes: BTreeMap<VolumeId, u64>,
-    /// What volumes can use of each disk.
+    /// The bytes that volumes can use of each disk.
     usable_bytes: Vec<u64>,
     /// The disks are directories of one file system.
     is_one_file_system: bool,

@@ -1,7 +1,6 @@
 //! Delivers versions of one bucket to one destination.
 //! Owns: which versions are sent together, and how many calls are made at once.
-//! Does not own: what happens to their rows (`outbox`), which ones need not be sent (`found`), how a large one is sent
-//! (`large`).
+//! Does not own: what happens to their rows (`rows`).
 
 use std::collections::HashMap;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! What a cluster does with settings from another region, and which changes raise the revision of its own users.
+//! Tests how a cluster takes settings from another region, and which changes raise the revision of its own users.
 
 use sha2::{Digest, Sha256};
 
