@@ -39,13 +39,13 @@ const EXPECTED: [&[&str]; 31] = [
     &["ERROR", "core::heartbeat::worker", "failed to send"],
     // The test sent the request to a node without a majority.
     &["WARN", "onggi::audit", "admin request refused", "ServiceUnavailable"],
-    // These steps of a start fail while other nodes are down, and are repeated later.
-    &["WARN", "bucket_steps", "could not finish all interrupted", "read group"],
-    &["WARN", "bucket_steps", "could not finish all interrupted", "read on node", "the connection broke"],
-    &["WARN", "node::registration", "the node is not registered yet"],
-    // A group of the region itself had no leader or majority. The versions are sent later.
-    &["WARN", "sender::rows", "cannot send an outbox", "read group"],
+    // A background task met a group without a leader or a majority, and tries again later.
+    &["WARN", "error=read group "],
+    &["WARN", "error=read on node ", "the connection broke"],
+    &["WARN", "error=propose in group "],
     &["WARN", "sender::rows", "cannot send an outbox", " in group "],
+    // This step of a start fails while other nodes are down, and is repeated later.
+    &["WARN", "node::registration", "the node is not registered yet"],
     // A node that was down or has no majority cannot know where a group is.
     &["WARN", "placement::mover", "trying again"],
 ];
