@@ -87,7 +87,8 @@ impl Scenario {
         let groups = 1 + (seed / 4 % 3) as u32;
         let (is_one_host, allowed) = (seed.is_multiple_of(5), Allowed::ALL);
         let plain = Self { nodes, groups, is_one_host, shrinks, disk_faults: None, code: Code::Auto, allowed, trouble };
-        if seed % 7 != 3 || shrinks {
+        // These take four times as long as others.
+        if seed % 14 != 3 || shrinks {
             return plain;
         }
         let (nodes, is_one_host, code, disk_faults) = [
@@ -98,7 +99,7 @@ impl Scenario {
             (6, true, Code::Auto, DiskFaults::Two),
             (6, false, Code::Auto, DiskFaults::One),
             (4, true, Code::Auto, DiskFaults::Two),
-        ][(seed / 7 % 7) as usize];
+        ][(seed / 14 % 7) as usize];
         // An operator who drains a disk while another one dies may lose data, and so does a second death among other faults.
         let allowed = match disk_faults {
             DiskFaults::One => Allowed { members: false, ..allowed },

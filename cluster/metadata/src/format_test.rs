@@ -1,15 +1,20 @@
 //! Tests of the encoding of records, commands and outcomes: their bytes never change, and arbitrary input does no harm.
+//! The samples here and in `fixtures/v1` are those of release 0.1.0. Newer types need none (`layout`).
+
+use std::sync::LazyLock;
 
 use bytes::Bytes;
 use expect_test::expect_file;
-use onggi_storage_engine::format::Level;
+use onggi_storage_engine::format::{Level, Record};
 use outcomes::outcomes;
 use proptest::prelude::*;
 use sample::{Sample, hex_of, samples_of};
 
 use crate::account::{AccessKeyRecord, ClusterRecord, UserRecord};
 use crate::apply::request_ring::{DecisionsRecord, RequestRecord};
-use crate::bucket::{BucketNameRecord, BucketRecord, BucketSetting, Counters, OwnerRecord, Versioning};
+use crate::bucket::{
+    BucketNameRecord, BucketPolicyRecord, BucketRecord, BucketSetting, Counters, OwnerRecord, Versioning,
+};
 use crate::command::{Change, Command, GroupChange, Split};
 use crate::id::{BlobId, BucketId, GroupId, HostId, NodeId, OwnerKey, RequestId, TokenId, UploadId, UserId, VersionId};
 use crate::membership::{
@@ -32,10 +37,7 @@ use crate::upload::{
 };
 
 mod account;
-mod acl;
 mod bucket_policy;
-mod dropped_buckets;
-mod iam;
 pub(crate) mod layout;
 mod lifecycle;
 mod mirror;
@@ -47,7 +49,6 @@ mod region;
 mod replication;
 mod sample;
 mod tree;
-mod volume;
 
 const OWNER: OwnerKey = OwnerKey(0x0102_0304_0506_0708);
 const UPLOAD: UploadId = UploadId([0x55; 16]);
@@ -479,19 +480,20 @@ fn bytes_of_version_1_stay_as_they_are() {
 }
 
 #[test]
-fn bytes_that_came_with_level_2_stay_as_they_are() {
-    expect_file!["../tests/fixtures/v2/acls.txt"].assert_eq(&hex_of(acl::samples()));
-    expect_file!["../tests/fixtures/v2/dropped_buckets.txt"].assert_eq(&hex_of(dropped_buckets::samples()));
-    expect_file!["../tests/fixtures/v2/iam.txt"].assert_eq(&hex_of(iam::samples()));
-    expect_file!["../tests/fixtures/v2/volumes.txt"].assert_eq(&hex_of(volume::samples()));
+fn fields_of_a_later_level_are_absent_from_older_records() {
+    let old = BucketPolicyRecord { document: "{}".to_owned(), ..BucketPolicyRecord::default() };
+    let new = BucketPolicyRecord { acl: layout::Sample::samples().pop(), policy_level: Level(2), ..old.clone() };
+    let (at_first, at_second) = (new.to_bytes(), new.to_bytes_at(Level(2)));
+    assert_eq!(BucketPolicyRecord::from_bytes(&at_first).unwrap(), old);
+    assert_eq!(BucketPolicyRecord::from_bytes(&at_second).unwrap(), new);
+    assert_eq!((at_second[0], &at_second[1..at_first.len()]), (at_first[0] + 1, &at_first[1..]));
 }
+
+/// The samples of the first release, and those that are made from the declarations.
+static EVERY_SAMPLE: LazyLock<Vec<Sample>> = LazyLock::new(every_sample);
 
 fn every_sample() -> Vec<Sample> {
     let mut samples = samples();
-    samples.extend(dropped_buckets::samples());
-    samples.extend(volume::samples());
-    samples.extend(acl::samples());
-    samples.extend(iam::samples());
     samples.extend(account::samples());
     samples.extend(bucket_policy::samples());
     samples.extend(lifecycle::samples());
@@ -501,6 +503,7 @@ fn every_sample() -> Vec<Sample> {
     samples.extend(replication::samples());
     samples.extend(region::samples());
     samples.extend(mirror::samples());
+    samples.extend(samples_of(Vec::new(), layout::Sample::samples(), layout::Sample::samples()));
     samples
 }
 
@@ -514,8 +517,7 @@ proptest! {
         flips in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
         tail in prop::collection::vec(any::<u8>(), 0..8), is_cut in any::<bool>(),
     ) {
-        let samples = every_sample();
-        let sample = pick.get(&samples);
+        let sample = pick.get(&EVERY_SAMPLE);
         let mut bytes = sample.bytes.to_vec();
         for (place, byte) in flips {
             *place.get_mut(&mut bytes) = byte;
@@ -531,7 +533,7 @@ proptest! {
 
     #[test]
     fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-        for sample in every_sample() {
+        for sample in EVERY_SAMPLE.iter() {
             let mut versioned = vec![sample.bytes[0]];
             versioned.extend_from_slice(&bytes);
             let _ = (sample.rewrite)(&bytes);

@@ -76,7 +76,7 @@ struct Row {
     /// Subject of the message "… is too long".
     what: &'static str,
     bytes: usize,
-    /// `Struct.field` or `Variant.field` of commands. A list counts as a whole.
+    /// `Struct.field`, `Variant.field` or `Enum.Variant` of commands. A list counts as a whole.
     fields: &'static [&'static str],
 }
 
@@ -111,7 +111,7 @@ static TABLE: &[Row] = &[
         &[
             "ChangeIamUser.name",
             "Create.id",
-            "IamUser",
+            "KeyRights.IamUser",
             "IamPolicy.name",
             "DeletePolicy.policy",
             "ManagedPolicy.version",
@@ -124,7 +124,7 @@ static TABLE: &[Row] = &[
     row(
         "the policy",
         IAM_POLICY_BYTES,
-        &["Policy", "IamPolicy.document", "Role.trust", "SetTrust.trust", "AddVersion.document"],
+        &["KeyRights.Policy", "IamPolicy.document", "Role.trust", "SetTrust.trust", "AddVersion.document"],
     ),
     row("the description of the role", characters(1000), &["Create.description"]),
     row("the secret key", SECRET_KEY_BYTES + SEAL_BYTES, &["AccessKeyRecord.sealed_secret"]),
@@ -171,7 +171,7 @@ static TABLE: &[Row] = &[
             "SettleOutbox.refusal",
             "GivenUp.reason",
             "SettleEvents.problem",
-            "UnsettledRecord.problem",
+            "Refused.problem",
         ],
     ),
     // A hundred users, each with a reason.
