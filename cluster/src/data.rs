@@ -51,7 +51,7 @@ use reader::ReadBudget;
 use replica_reads::ReplicaReads;
 use writer::Destination;
 
-use crate::error::{ErrorKind, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, OwnerKey};
 use crate::metadata::object::Content;
 
@@ -152,6 +152,17 @@ impl DataClient {
         let encryption = self.inner.options.encryption.as_ref();
         let key = encryption.filter(|encryption| encryption.applies(is_encrypted));
         self.writer(owner, key.map(|encryption| encryption.options.key.clone()))
+    }
+
+    /// Returns a writer for a body from another region, which is encrypted, because it may be so there. During an upgrade
+    /// it is stored plain, unless every body must be encrypted.
+    pub fn replica_writer(&self, owner: OwnerKey) -> Result<BlobWriter> {
+        match &self.inner.options.encryption {
+            Some(encryption) if self.encrypts_all() && !encryption.applies(true) => {
+                Err(Error::new(ErrorKind::Unavailable, "not all nodes can read encrypted data yet"))
+            }
+            _ => Ok(self.blob_writer(owner, true)),
+        }
     }
 
     /// Like `blob_writer`. The body can only be read with `read_with` and the same key. All nodes must have format level 2.

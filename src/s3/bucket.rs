@@ -178,7 +178,10 @@ const FORCE: &str = "x-minio-force-delete";
 pub async fn delete_bucket(services: &Services, request: Request) -> Result<Reply> {
     let bucket = request.bucket()?;
     match is_forced(&request)? {
-        true => drop_bucket(services, &request.principal, bucket).await?,
+        true => {
+            guests::require_unlimited(request.guest.as_ref())?;
+            drop_bucket(services, &request.principal, bucket).await?;
+        }
         false => services.buckets.delete(&request.principal, bucket).await?,
     }
     Ok(reply::empty(StatusCode::NO_CONTENT))
@@ -231,15 +234,19 @@ pub async fn list_buckets(services: &Services, request: Request) -> Result<Reply
     let prefix = request.query.get("prefix").filter(|prefix| !prefix.is_empty());
     let after = request.query.get("continuation-token").map(listing::parse_token).transpose()?;
     let only_region = request.query.get("bucket-region").filter(|region| !region.is_empty());
-    let page = services.buckets.list(&request.principal, prefix.unwrap_or(""), after, limit as usize).await?;
+    // Buckets that a limited key does not see are left out before the page is cut, because its token names the last one.
+    let read = if request.guest.is_some() { BUCKETS_MAX } else { limit };
+    let mut page = services.buckets.list(&request.principal, prefix.unwrap_or(""), after, read as usize).await?;
+    page.buckets.retain(|bucket| guests::may_see(request.guest.as_ref(), &bucket.name));
+    page.is_truncated |= page.buckets.len() > limit as usize;
+    page.buckets.truncate(limit as usize);
 
     let entry = |bucket| entry(options, bucket);
     let in_region = |bucket: &&BucketRecord| only_region.is_none_or(|only| only == options.region_of(bucket));
-    let is_seen = |bucket: &&BucketRecord| guests::may_see(request.guest.as_ref(), &bucket.name);
     let next = page.buckets.last().filter(|_| page.is_truncated).map(|bucket| listing::token(&bucket.name));
     let document = BucketListing {
         owner: &owner::of(&request.principal),
-        buckets: page.buckets.iter().filter(in_region).filter(is_seen).map(entry).collect(),
+        buckets: page.buckets.iter().filter(in_region).map(entry).collect(),
         prefix,
         continuation_token: next.as_deref(),
     };

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use http::HeaderMap;
 use http::header::IF_MATCH;
 use onggi_cluster::metadata::object::command::{VersionSelector, WriteCondition};
+use onggi_cluster::metadata::upload::UploadRecord;
 
 use crate::observability::access;
 use crate::s3::bucket::logging;
@@ -17,6 +18,7 @@ use crate::s3::request::upload_id;
 use crate::s3::router::{Operation, Route};
 use crate::services::access::{ObjectGrant, Verdict};
 use crate::services::bucket_policy::{Action, AskTarget, PolicyRequest};
+use crate::services::error::Error;
 use crate::services::multipart_service::UploadTarget;
 use crate::services::object_service::Deletion;
 use crate::services::policy_service::{Admission, Guest, RequestSender};
@@ -39,6 +41,7 @@ pub async fn admit(
     logging::note(&admission, &route.target);
     if let Some(guest) = &mut admission.guest {
         add_facts(guest, route, headers);
+        add_facts_of_upload(services, &admission.principal, guest, route).await?;
         let guest = &*guest;
         let target = ask_target(route)?;
         match need_all(guest, actions, &target) {
@@ -61,7 +64,9 @@ pub async fn admit(
         // The headers are checked last, so that only guests see errors in them. Others would learn from these errors
         // that the bucket has a policy.
         let by_headers = asked_by_headers(guest, route.operation, headers)?;
-        by_headers.iter().try_for_each(|action| require(Some(guest), *action, &target))?;
+        if route.operation != Operation::DeleteObjects {
+            by_headers.iter().try_for_each(|action| require(Some(guest), *action, &target))?;
+        }
         refuse_chosen_headers(guest, route)?;
     }
     Ok(admission)
@@ -69,6 +74,33 @@ pub async fn admit(
 
 fn add_facts(guest: &mut Guest, route: &Route, headers: &HeaderMap) {
     guest.sender.facts = Arc::new(facts::of_request(guest.sender.principal.as_ref(), &route.query, headers));
+}
+
+/// Parts and completions do not repeat the encryption of their upload, which a policy may demand of `s3:PutObject`.
+async fn add_facts_of_upload(services: &Services, host: &Principal, guest: &mut Guest, route: &Route) -> Result<()> {
+    use Operation::{CompleteMultipartUpload, UploadPart, UploadPartCopy};
+    if !matches!(route.operation, UploadPart | UploadPartCopy | CompleteMultipartUpload) {
+        return Ok(());
+    }
+    let Some(upload) = find_upload(services, host, route).await? else { return Ok(()) };
+    let key = match (upload.options.customer_key, upload.is_encrypted) {
+        (Some(_), _) => "s3:x-amz-server-side-encryption-customer-algorithm",
+        (None, true) => "s3:x-amz-server-side-encryption",
+        (None, false) => return Ok(()),
+    };
+    Arc::make_mut(&mut guest.sender.facts).add(key, "AES256");
+    Ok(())
+}
+
+async fn find_upload(services: &Services, host: &Principal, route: &Route) -> Result<Option<UploadRecord>> {
+    let (bucket, key) = route.target.object()?;
+    let target = ObjectTarget { bucket: bucket.clone(), key: ObjectKey::parse(key)? };
+    let Ok(upload) = upload_id(route.query.get("uploadId").unwrap_or("")) else { return Ok(None) };
+    match services.multipart.find(host, &UploadTarget { target, upload }).await {
+        // Only a sender who is admitted learns that the bucket is missing.
+        Err(Error::Refused(_) | Error::AccessDenied) => Ok(None),
+        found => Ok(found?),
+    }
 }
 
 /// Admits the sender of an operation that no bucket decides: ListBuckets, which leaves out what the access key does not
@@ -117,11 +149,7 @@ fn need_all(guest: &Guest, actions: &[Action], target: &AskTarget) -> Result<Opt
 async fn is_initiator(services: &Services, host: &Principal, guest: &Guest, route: &Route) -> Result<bool> {
     let is_of_upload = matches!(route.operation, Operation::AbortMultipartUpload | Operation::ListParts);
     let Some(asks) = guest.sender.principal.as_ref().filter(|_| is_of_upload) else { return Ok(false) };
-    let (bucket, key) = route.target.object()?;
-    let target = ObjectTarget { bucket: bucket.clone(), key: ObjectKey::parse(key)? };
-    let Ok(upload) = upload_id(route.query.get("uploadId").unwrap_or("")) else { return Ok(false) };
-    let initiator = services.multipart.initiator(host, &UploadTarget { target, upload }).await?;
-    Ok(initiator == Some(asks.user))
+    Ok(find_upload(services, host, route).await?.is_some_and(|upload| upload.initiator == Some(asks.user)))
 }
 
 /// Without this check, the author of a link could choose the type as which a browser interprets the owner's data.
@@ -153,16 +181,28 @@ pub fn need(guest: Option<&Guest>, action: Action, target: &AskTarget) -> Result
 }
 
 /// Checks the permission to delete one key in DeleteObjects.
-pub fn require_deletion(guest: &Guest, deletion: &Deletion) -> Result<()> {
+pub fn require_deletion(guest: &Guest, deletion: &Deletion, bypasses_governance: bool) -> Result<()> {
     let target = AskTarget::Object(deletion.key.clone());
     let delete = match deletion.version {
         VersionSelector::Latest => Action::DeleteObject,
         VersionSelector::Null | VersionSelector::Id(_) => Action::DeleteObjectVersion,
     };
     require(Some(guest), delete, &target)?;
+    if bypasses_governance {
+        require(Some(guest), Action::BypassGovernanceRetention, &target)?;
+    }
     match deletion.condition {
         WriteCondition::None => Ok(()),
         _ => require(Some(guest), Action::GetObject, &target),
+    }
+}
+
+/// Refuses to delete a bucket with its objects where a policy or a limited key decides, because it would have to be
+/// asked for each version.
+pub fn require_unlimited(guest: Option<&Guest>) -> Result<()> {
+    match guest {
+        Some(_) => Err(S3Error::access_denied("A policy limits this request: delete the objects first")),
+        None => Ok(()),
     }
 }
 

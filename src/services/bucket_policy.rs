@@ -91,6 +91,8 @@ pub struct Requester<'a> {
     pub facts: &'a Facts,
     /// The bucket that the request is about. Its own policy does not need to know it.
     pub bucket: &'a str,
+    /// Replaces `aws:username` in buckets of other accounts, because an account names its IAM users as it likes.
+    pub account_name: Option<&'a str>,
 }
 
 /// How a request came to this node.
@@ -122,7 +124,13 @@ pub enum AskTarget {
 impl Requester<'static> {
     /// Returns a client of whose request nothing else is known.
     pub fn of(user: Option<UserId>) -> Self {
-        Self { user, origin: RequestOrigin { over_tls: true, source: None }, facts: &NO_FACTS, bucket: "" }
+        Self {
+            user,
+            origin: RequestOrigin { over_tls: true, source: None },
+            facts: &NO_FACTS,
+            bucket: "",
+            account_name: None,
+        }
     }
 }
 

@@ -274,8 +274,8 @@ impl MultipartService {
         self.metadata.commit(open.owner, change).await.map(drop)
     }
 
-    /// Returns who began an upload in progress, if it was not the owner of the bucket.
-    pub async fn initiator(&self, principal: &Principal, target: &UploadTarget) -> Result<Option<UserId>> {
+    /// Returns an upload that is in progress.
+    pub async fn find(&self, principal: &Principal, target: &UploadTarget) -> Result<Option<UploadRecord>> {
         let (key, upload) = (target.target.key.as_str().to_owned(), target.upload);
         let in_bucket = self
             .metadata
@@ -283,7 +283,7 @@ impl MultipartService {
                 upload::query::upload(view, owner, bucket.id, &key, upload)
             })
             .await?;
-        Ok(in_bucket.found.and_then(|upload| upload.initiator))
+        Ok(in_bucket.found)
     }
 
     /// Returns the stored parts with numbers greater than `after`. Clients use them to continue an interrupted upload.

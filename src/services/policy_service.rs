@@ -283,7 +283,9 @@ impl RequestSender {
 
 impl Guest {
     pub fn verdict(&self, ask: &PolicyRequest) -> Verdict {
-        match self.key_allows(&self.bucket, ask) {
+        // Only a key with all rights may change a policy that denies it.
+        let is_denied = self.sender.is_limited() && self.access.denies(self.requester(), ask);
+        match self.key_allows(&self.bucket, ask) && !is_denied {
             true => self.access.decide(self.requester(), ask),
             false => Verdict::Refused,
         }
@@ -292,7 +294,7 @@ impl Guest {
     /// Returns whether the access key allows it, whatever its user may do.
     pub fn key_allows(&self, bucket: &str, ask: &PolicyRequest) -> bool {
         let limits = self.sender.principal.as_ref().and_then(|principal| principal.limits.as_ref());
-        limits.is_none_or(|limits| limits.allow(Requester { bucket, ..self.requester() }, ask))
+        limits.is_none_or(|limits| limits.allow(Requester { bucket, account_name: None, ..self.requester() }, ask))
     }
 
     /// Returns whether the sender may open an object to others.
@@ -312,7 +314,9 @@ impl Guest {
     }
 
     pub fn requester(&self) -> Requester<'_> {
-        Requester { user: self.user(), origin: self.sender.origin, facts: &self.sender.facts, bucket: &self.bucket }
+        let RequestSender { principal, origin, facts } = &self.sender;
+        let account_name = principal.as_ref().filter(|_| !self.is_owner()).map(|principal| principal.name.as_str());
+        Requester { user: self.user(), origin: *origin, facts, bucket: &self.bucket, account_name }
     }
 
     /// Returns whether the sender owns the bucket.

@@ -38,6 +38,10 @@ pub enum DestinationFault {
     NotVersioned,
     #[error("Destination bucket cannot be the same as the source bucket.")]
     IsSource,
+    #[error(
+        "Replicas share the bytes of their source, so an encrypted destination bucket needs an encrypted source bucket."
+    )]
+    SourceIsPlain,
     #[error("There is no region named {0}: an operator can add it with `onggi admin region add`.")]
     NoSuchRegion(String),
 }
@@ -64,7 +68,7 @@ impl ReplicationService {
         require_versioning(&source.bucket, Error::Refused(Refusal::NotVersioned))?;
         let destinations: HashSet<&Destination> = rules.rules.iter().map(|rule| &rule.destination).collect();
         for destination in destinations {
-            self.check_destination(principal, name, destination).await?;
+            self.check_destination(principal, &source.bucket, destination).await?;
         }
         // The mark comes first, so that the rules are never ignored.
         let mark = SystemChange::MarkReplicated { user: principal.user, bucket: source.bucket.id };
@@ -89,17 +93,20 @@ impl ReplicationService {
     async fn check_destination(
         &self,
         principal: &Principal,
-        source: &BucketName,
+        source: &BucketRecord,
         destination: &Destination,
     ) -> Result<()> {
         if !destination.region.is_empty() {
             return self.check_region(&destination.region).await;
         }
-        if destination.bucket == source.as_str() {
+        if destination.bucket == source.name {
             return Err(DestinationFault::IsSource.into());
         }
         let name = BucketName::parse(&destination.bucket)?;
         match self.metadata.read_bucket(principal, &name, |_, _, _| Ok(())).await {
+            Ok(found) if found.bucket.is_encrypted && !source.is_encrypted => {
+                Err(DestinationFault::SourceIsPlain.into())
+            }
             Ok(found) => require_versioning(&found.bucket, DestinationFault::NotVersioned.into()),
             Err(Error::Refused(Refusal::NoSuchBucket)) => Err(DestinationFault::Missing.into()),
             Err(error) => Err(error),

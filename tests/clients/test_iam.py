@@ -200,5 +200,8 @@ def test_a_role_is_assumed_for_a_while(endpoint, s3, bucket, fetch):
     iam.delete_role_policy(RoleName="reader", PolicyName="read")
     iam.delete_role(RoleName="reader")
     assert code_of(reader.get_object, Bucket=bucket, Key="a") == "InvalidAccessKeyId"
+    iam.create_role(RoleName="reader", AssumeRolePolicyDocument=json.dumps(trust))
+    assert code_of(reader.get_object, Bucket=bucket, Key="a") == "InvalidAccessKeyId", "a new role of the same name"
+    iam.delete_role(RoleName="reader")
     iam.delete_access_key(UserName="backup", AccessKeyId=key["AccessKeyId"])
     iam.delete_user(UserName="backup")

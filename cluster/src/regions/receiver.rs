@@ -182,9 +182,8 @@ impl RegionReceiver {
         self.commit(place, replica, content).await
     }
 
-    /// A body from another region is always encrypted, because it may be so there.
     async fn store(&self, owner: OwnerKey, payload: Bytes) -> Result<NewContent> {
-        let mut writer = self.data.blob_writer(owner, true);
+        let mut writer = self.data.replica_writer(owner)?;
         writer.push(payload).await?;
         writer.finish().await
     }
@@ -227,7 +226,7 @@ impl RegionReceiver {
 
     async fn put_piece(&self, put: PutPiece, mut body: ContentStream) -> Result<PieceStored> {
         let place = self.place(&put.target).await?;
-        let (mut writer, mut hash) = (self.data.blob_writer(place.owner, true), Md5::new());
+        let (mut writer, mut hash) = (self.data.replica_writer(place.owner)?, Md5::new());
         while let Some(bytes) = body.try_next().await? {
             hash.update(&bytes);
             writer.push(bytes).await?;

@@ -243,12 +243,15 @@ pub async fn delete(
 ) -> Result<Json<Done>> {
     let name = BucketName::parse(&name)?;
     let target = Target::Bucket { bucket: name.clone() };
-    let principal = owner.admit(&api, Operation::DeleteBucket, target, &[]).await?.principal;
+    let Admission { principal, guest, .. } = owner.admit(&api, Operation::DeleteBucket, target, &[]).await?;
     if name.is_of_drive() {
         return Err(DriveError::conflict("conflict", "this bucket is your drive: delete its files on the page Files"));
     }
     match with_objects {
-        true => api.services().buckets.drop_own(&principal, &name).await?,
+        true => {
+            guests::require_unlimited(guest.as_ref())?;
+            api.services().buckets.drop_own(&principal, &name).await?;
+        }
         false => api.services().buckets.delete(&principal, &name).await?,
     }
     Ok(Json(Done {}))

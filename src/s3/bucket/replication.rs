@@ -13,6 +13,7 @@ use crate::s3::bucket::rules::{
     RULES_MAX, find_repeated, name_unnamed, parse_id, parse_prefix, parse_status, write_status,
 };
 use crate::s3::error::{ErrorCode, Result, S3Error};
+use crate::s3::guests;
 use crate::s3::members::{Document, TAG};
 use crate::s3::object::tagging::check_object_tags;
 use crate::s3::owner;
@@ -22,8 +23,10 @@ use crate::s3::request_body::DocumentProof;
 use crate::s3::xml::reader::{Element, malformed, parse};
 use crate::s3::xml::writer::XmlWriter;
 use crate::s3::xml::{parse_tags, write_tags};
+use crate::services::bucket_policy::{Action, AskTarget};
+use crate::services::policy_service::{Guest, RequestSender};
 use crate::services::replication_service::ReplicationRules;
-use crate::services::{BucketName, Principal, Services};
+use crate::services::{BucketName, ObjectKey, Principal, Services};
 
 pub const DOCUMENT: Document = &[
     ("ReplicationConfiguration", "Role Rule*", ""),
@@ -295,12 +298,31 @@ pub async fn get_bucket_replication(services: &Services, request: Request) -> Re
 }
 
 pub async fn put_bucket_replication(services: &Services, request: Request) -> Result<Reply> {
-    let bucket = request.bucket()?.clone();
+    let (bucket, sender) = (request.bucket()?.clone(), request.sender());
     let document = request.body.into_document(&request.headers, DocumentProof::Required).await?;
     let rules = parse_configuration(&document)?;
     check_accounts(&request.principal, &rules)?;
+    for rule in &rules.rules {
+        check_rights(services, sender.clone(), rule).await?;
+    }
     services.replication.set_rules(&request.principal, &bucket, rules).await?;
     Ok(reply::empty(StatusCode::OK))
+}
+
+/// Replicas are written in the name of the owner. So whoever sets a rule must be allowed to write there, too.
+async fn check_rights(services: &Services, sender: RequestSender, rule: &ReplicationRule) -> Result<()> {
+    // The services say what is wrong with a name.
+    let Ok(name) = BucketName::parse(&rule.destination.bucket) else { return Ok(()) };
+    let admission = match rule.destination.region.is_empty() {
+        true => services.policies.admit(sender, &name).await?,
+        false => sender.in_own_name(name.as_str())?,
+    };
+    let prefix = &rule.filter.prefix;
+    let any = AskTarget::Object(ObjectKey::parse(format!("{prefix}*")).or_else(|_| ObjectKey::parse(prefix.as_str()))?);
+    let guest = admission.guest.filter(Guest::is_owner);
+    [Action::PutObject, Action::DeleteObject]
+        .into_iter()
+        .try_for_each(|action| guests::require(guest.as_ref(), action, &any))
 }
 
 /// Checks that destinations in this cluster belong to the same owner. Other regions have their own account numbers.

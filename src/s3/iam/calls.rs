@@ -338,7 +338,11 @@ impl Call {
         }
         let id = format!("{}:{session}", role.id);
         let arn = format!("arn:aws:sts::{}:assumed-role/{name}/{session}", account_id(account));
-        let terms = SessionTerms { role: Some(SessionRole { account: account.0, name, session }), policy, seconds };
+        let terms = SessionTerms {
+            role: Some(SessionRole { account: account.0, name, id: role.id, session }),
+            policy,
+            seconds,
+        };
         let credentials = services.identity.create_session(caller, terms)?;
         self.log(caller, &arn);
         Ok(Content::RoleSession { credentials, arn, id })

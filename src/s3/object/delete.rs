@@ -139,7 +139,7 @@ pub async fn delete_objects(services: &Services, request: Request) -> Result<Rep
     let bypass = bypasses_governance(&request.headers)?;
 
     let allowed = |deletion: Deletion| match &request.guest {
-        Some(guest) => guests::require_deletion(guest, &deletion).map(|()| deletion),
+        Some(guest) => guests::require_deletion(guest, &deletion, bypass).map(|()| deletion),
         None => Ok(deletion),
     };
     let mut parsed: Vec<Result<Deletion>> = Vec::with_capacity(delete.objects.len());

@@ -49,7 +49,10 @@ pub async fn rename_object(services: &Services, request: Request) -> Result<Repl
         token: client_token(&request)?,
     };
     let source = AskTarget::Object(options.source.clone());
-    guests::require(request.guest.as_ref(), Action::DeleteObject, &source)?;
+    // Under its new name, the object may be readable.
+    for action in [Action::RenameObject, Action::GetObject, Action::DeleteObject] {
+        guests::require(request.guest.as_ref(), action, &source)?;
+    }
     services.objects.rename(&request.principal, target, options).await?;
     Ok(reply::empty(StatusCode::OK))
 }

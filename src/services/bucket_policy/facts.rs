@@ -122,6 +122,7 @@ impl Key {
             "aws:principalaccount" => {
                 Some(asker.user.map_or(Cow::Borrowed("anonymous"), |user| Cow::Owned(account_id(user))))
             }
+            "aws:username" if asker.account_name.is_some() => asker.account_name.map(Cow::Borrowed),
             "aws:principaltype" => Some(Cow::Borrowed(if asker.user.is_some() { "User" } else { "Anonymous" })),
             "aws:principalisawsservice" | "aws:viaawsservice" => Some(Cow::Borrowed("false")),
             "aws:securetransport" => Some(Cow::Borrowed(if asker.origin.over_tls { "true" } else { "false" })),

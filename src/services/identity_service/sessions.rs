@@ -35,6 +35,8 @@ struct Session {
 pub struct SessionRole {
     pub account: u64,
     pub name: String,
+    /// A later role of the same name has another one.
+    pub id: String,
     /// The name that the caller gave the session.
     pub session: String,
 }
@@ -108,6 +110,9 @@ impl IdentityService {
             Error::Refused(Refusal::NoSuchIamUser) => Error::UnknownAccessKey,
             error => error,
         })?;
+        if record.id != role.id {
+            return Err(Error::UnknownAccessKey);
+        }
         let limits = KeyLimits::of_role(record, role.session).map_err(|_fault| Error::AccessDenied)?;
         // Roles have no access to the admin API.
         Ok(Principal { admin: false, limits: Some(limits.into()), ..Principal::new(user, String::new()) })

@@ -238,7 +238,7 @@ impl LocalDrive {
     }
 
     pub(crate) async fn store(&self, mut pieces: ContentStream) -> Result<NewContent> {
-        let mut writer = self.data.blob_writer(self.owner, true);
+        let mut writer = self.data.replica_writer(self.owner)?;
         while let Some(piece) = pieces.try_next().await? {
             writer.push(piece).await?;
         }

@@ -325,7 +325,7 @@ pub async fn delete(
         let key = ObjectKey::parse(object.key.as_str())?;
         let deletion = Deletion { key, version: object.selector()?, condition: WriteCondition::None };
         if let Some(guest) = &admission.guest {
-            guests::require_deletion(guest, &deletion)?;
+            guests::require_deletion(guest, &deletion, false)?;
         }
         Ok(deletion)
     };

@@ -1,0 +1,119 @@
+"""An IAM user cannot get round a Deny, or beyond its buckets, by another operation that has the same effect."""
+
+import json
+import os
+from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+from drive_user import administer, endpoint_of
+from test_iam import code_of, with_key
+
+EVERYTHING = {"Effect": "Allow", "Action": "s3:*", "Resource": "*"}
+
+
+def policy(*statements):
+    return json.dumps({"Version": "2012-10-17", "Statement": statements})
+
+
+def deny(action, resource, **more):
+    return {"Effect": "Deny", "Action": action, "Resource": f"arn:aws:s3:::{resource}", **more}
+
+
+@contextmanager
+def iam_user(endpoint, *statements, name="limited"):
+    iam = endpoint.boto3("iam")
+    iam.create_user(UserName=name)
+    iam.put_user_policy(UserName=name, PolicyName="rights", PolicyDocument=policy(*statements))
+    key = iam.create_access_key(UserName=name)["AccessKey"]
+    try:
+        yield with_key(endpoint, key)
+    finally:
+        iam.delete_access_key(UserName=name, AccessKeyId=key["AccessKeyId"])
+        iam.delete_user_policy(UserName=name, PolicyName="rights")
+        iam.delete_user(UserName=name)
+
+
+def enable_versioning(s3, bucket):
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+
+
+def test_bypass_of_a_lock_is_asked_for_each_key(endpoint, s3, bucket):
+    enable_versioning(s3, bucket)
+    s3.put_object_lock_configuration(Bucket=bucket, ObjectLockConfiguration={"ObjectLockEnabled": "Enabled"})
+    lock = {"ObjectLockMode": "GOVERNANCE", "ObjectLockRetainUntilDate": datetime.now(UTC) + timedelta(days=1)}
+    versions = [{"Key": key, "VersionId": s3.put_object(Bucket=bucket, Key=key, **lock)["VersionId"]} for key in ("kept/a", "b")]
+    with iam_user(endpoint, EVERYTHING, deny("s3:BypassGovernanceRetention", f"{bucket}/kept/*")) as limited:
+        answer = limited.delete_objects(Bucket=bucket, Delete={"Objects": versions}, BypassGovernanceRetention=True)
+    assert [(error["Key"], error["Code"]) for error in answer.get("Errors", [])] == [("kept/a", "AccessDenied")]
+    assert [version["Key"] for version in s3.list_object_versions(Bucket=bucket)["Versions"]] == ["kept/a"]
+
+
+def test_a_bucket_is_not_deleted_with_its_objects(endpoint, s3, bucket):
+    s3.put_object(Bucket=bucket, Key="a")
+    with iam_user(endpoint, EVERYTHING, deny("s3:DeleteObject", f"{bucket}/*")) as limited:
+        limited.meta.events.register("before-sign.s3", lambda request, **_: request.headers.add_header("x-minio-force-delete", "true"))
+        assert code_of(limited.delete_bucket, Bucket=bucket) == "AccessDenied"
+
+
+def test_a_rename_does_not_show_what_is_hidden(endpoint, s3, bucket):
+    for key in ("secret/a", "b"):
+        s3.put_object(Bucket=bucket, Key=key)
+    with iam_user(endpoint, EVERYTHING, deny("s3:GetObject", f"{bucket}/secret/*")) as limited:
+        assert code_of(limited.rename_object, Bucket=bucket, Key="a", RenameSource="secret/a") == "AccessDenied"
+        limited.rename_object(Bucket=bucket, Key="c", RenameSource="b")
+
+
+def test_replication_stays_within_the_keys_buckets(endpoint, s3, bucket):
+    other = f"{bucket}-to"
+    s3.create_bucket(Bucket=other)
+    for name in (bucket, other):
+        enable_versioning(s3, name)
+    rule = {"Status": "Enabled", "Prefix": "", "Destination": {"Bucket": f"arn:aws:s3:::{other}"}}
+    rules = {"Bucket": bucket, "ReplicationConfiguration": {"Role": "arn:aws:iam::000000000001:role/any", "Rules": [rule]}}
+    with iam_user(endpoint, EVERYTHING, deny("s3:PutObject", f"{other}/*")) as limited:
+        assert code_of(limited.put_bucket_replication, **rules) == "AccessDenied"
+    with iam_user(endpoint, EVERYTHING) as limited:
+        limited.put_bucket_replication(**rules)
+
+    encryption = {"Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}]}
+    s3.put_bucket_encryption(Bucket=other, ServerSideEncryptionConfiguration=encryption)
+    assert code_of(s3.put_bucket_replication, **rules) == "InvalidRequest", "the replicas would be plain"
+
+
+def test_only_the_owner_deletes_a_policy_that_denies_it(endpoint, s3, bucket):
+    s3.put_bucket_policy(Bucket=bucket, Policy=policy(deny("s3:*", bucket, Principal="*")))
+    with iam_user(endpoint, EVERYTHING) as limited:
+        assert code_of(limited.delete_bucket_policy, Bucket=bucket) == "AccessDenied"
+    s3.delete_bucket_policy(Bucket=bucket)
+
+
+def test_pages_of_buckets_name_no_others(endpoint, s3, bucket):
+    for name in (f"{bucket}-a", f"{bucket}-b", f"{bucket}-c"):
+        s3.create_bucket(Bucket=name)
+    allowed = [f"arn:aws:s3:::{bucket}-b", f"arn:aws:s3:::{bucket}-c"]
+    with iam_user(endpoint, EVERYTHING | {"Resource": allowed}) as limited:
+        pages = limited.get_paginator("list_buckets").paginate(MaxBuckets=1)
+        assert [[shown["Name"] for shown in page["Buckets"]] for page in pages] == [[f"{bucket}-b"], [f"{bucket}-c"]]
+
+
+def test_parts_meet_a_demand_for_encryption(s3, bucket):
+    plain = s3.create_multipart_upload(Bucket=bucket, Key="a")["UploadId"]
+    condition = {"StringNotEquals": {"s3:x-amz-server-side-encryption": "AES256"}}
+    s3.put_bucket_policy(Bucket=bucket, Policy=policy(deny("s3:PutObject", f"{bucket}/*", Principal="*", Condition=condition)))
+    assert code_of(s3.upload_part, Bucket=bucket, Key="a", UploadId=plain, PartNumber=1, Body=b"a") == "AccessDenied"
+    upload = {"Bucket": bucket, "Key": "a"}
+    upload["UploadId"] = s3.create_multipart_upload(**upload, ServerSideEncryption="AES256")["UploadId"]
+    etag = s3.upload_part(**upload, PartNumber=1, Body=b"a")["ETag"]
+    s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": etag}]})
+
+
+def test_another_account_cannot_choose_its_user_name(https_server):
+    binary, s3 = Path(os.environ["ONGGI_BIN"]), https_server.endpoint.boto3()
+    administer(binary, https_server, "user", "create", "bob")
+    s3.create_bucket(Bucket="homes")
+    own_home = {"Effect": "Allow", "Principal": "*", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::homes/${aws:username}/*"}
+    s3.put_bucket_policy(Bucket="homes", Policy=policy(own_home))
+    with iam_user(endpoint_of(binary, https_server, "bob"), EVERYTHING, name="ana") as of_bob:
+        assert code_of(of_bob.put_object, Bucket="homes", Key="ana/a") == "AccessDenied"
+        of_bob.put_object(Bucket="homes", Key="bob/a")
