@@ -10,6 +10,8 @@ use bytes::Bytes;
 pub const PARITY: usize = 2;
 /// The low byte of the polynomial.
 const POLYNOMIAL: u8 = 0x1D;
+/// So much of each shard is restored at a time, which stays in the first cache of the processor.
+const BLOCK_BYTES: usize = 2048;
 
 /// The code of new large bodies, as the operator sets it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -85,11 +87,19 @@ pub fn restore(shards: &[(u8, Bytes)], data: u8, wanted: u8) -> Option<Vec<u8>> 
     let numbers: Vec<u8> = shards.iter().map(|(number, _)| *number).collect();
     let factors = factors(&numbers, data, wanted)?;
     let mut restored = vec![0; shards.first()?.1.len()];
-    for ((_, shard), factor) in shards.iter().zip(factors) {
-        if shard.len() != restored.len() {
-            return None;
+    if shards.iter().any(|(_, shard)| shard.len() != restored.len()) {
+        return None;
+    }
+    // Horner's rule over the bits of the factors needs only sums and doubling, which are vector instructions.
+    let bits = factors.iter().map(|factor| u8::BITS - factor.leading_zeros()).max()?;
+    for (number, block) in restored.chunks_mut(BLOCK_BYTES).enumerate() {
+        for bit in (0..bits).rev() {
+            if bit + 1 < bits {
+                double(block);
+            }
+            let with_bit = shards.iter().zip(&factors).filter(|(_, factor)| *factor >> bit & 1 == 1);
+            with_bit.for_each(|((_, shard), _)| add(block, &shard[number * BLOCK_BYTES..]));
         }
-        add_multiple(&mut restored, shard, factor);
     }
     Some(restored)
 }
@@ -133,18 +143,6 @@ fn double(values: &mut [u8]) {
     for value in values {
         let overflow = ((*value as i8) >> 7) as u8;
         *value = (*value << 1) ^ (overflow & POLYNOMIAL);
-    }
-}
-
-fn add_multiple(sum: &mut [u8], other: &[u8], factor: u8) {
-    match factor {
-        0 => {}
-        1 => add(sum, other),
-        _ => {
-            let mut products = [0; 256];
-            (0..=u8::MAX).for_each(|value| products[usize::from(value)] = multiply(value, factor));
-            sum.iter_mut().zip(other).for_each(|(sum, other)| *sum ^= products[usize::from(*other)]);
-        }
     }
 }
 
@@ -201,6 +199,15 @@ mod tests {
                 let restored = restore(&left, data, wanted).expect("there are enough");
                 prop_assert_eq!(&restored[..], &shards[usize::from(wanted)][from..], "shard {}", wanted);
             }
+        }
+    }
+
+    #[test]
+    fn shards_of_several_blocks_are_restored() {
+        let payload: Bytes = (0..8 * BLOCK_BYTES).map(|at| (at * at / 7) as u8).collect();
+        let shards: Vec<(u8, Bytes)> = (0..).zip(encode(&[payload], 3).iter().map(|shard| joined(shard))).collect();
+        for (wanted, shard) in &shards[..2] {
+            assert_eq!(restore(&shards[2..], 3, *wanted).as_deref(), Some(&shard[..]));
         }
     }
 

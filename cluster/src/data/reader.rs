@@ -14,6 +14,7 @@ use futures::{Stream, StreamExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;
 
+use crate::data::code;
 use crate::data::replica_reads::ReplicaReads;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, NodeId};
@@ -68,6 +69,7 @@ pub(super) fn read(
                 budget: budget.clone(),
                 blob: *blob,
                 chunk_bytes: u64::from(*chunk_bytes),
+                data_shards: replicas.data_shards(*blob),
                 bytes,
                 next: range.start,
                 end: range.end,
@@ -96,6 +98,7 @@ struct BlobRead {
     budget: ReadBudget,
     blob: BlobId,
     chunk_bytes: u64,
+    data_shards: u8,
     /// Size of the whole blob.
     bytes: u64,
     next: u64,
@@ -136,14 +139,17 @@ impl BlobRead {
     fn start_piece(&mut self, permit: Option<OwnedSemaphorePermit>) -> Piece {
         let (number, offset) = (self.next / self.chunk_bytes, self.next % self.chunk_bytes);
         let piece_bytes = if permit.is_some() { PIECE_BYTES } else { SMALL_PIECE_BYTES };
-        // Pieces end at multiples of their size, so that only the first one may begin inside a block.
-        let to_boundary = piece_bytes - offset % piece_bytes;
-        let bytes = to_boundary.min(self.chunk_bytes - offset).min(self.end - self.next);
+        let whole = self.chunk_bytes.min(self.bytes - number * self.chunk_bytes) as u32;
+        // Pieces end at multiples of their size in a shard, so that only the first one may begin inside a block, and none
+        // is joined from two shards.
+        let shard_bytes = u64::from(code::shard_bytes(whole, self.data_shards));
+        let in_shard = offset % shard_bytes;
+        let to_boundary = (piece_bytes - in_shard % piece_bytes).min(shard_bytes - in_shard);
+        let bytes = to_boundary.min(u64::from(whole) - offset).min(self.end - self.next);
         self.next += bytes;
         // The chunk number fits, because a blob with more than u32::MAX chunks cannot be written (`BlobWriter`).
         let id = self.blob.chunk(number as u32);
         let range = offset as u32..(offset + bytes) as u32;
-        let whole = self.chunk_bytes.min(self.bytes - number * self.chunk_bytes) as u32;
         let replicas = self.replicas.clone();
         Piece { bytes, read: tokio::spawn(async move { replicas.chunk(id, whole, range).await }), permit }
     }

@@ -98,6 +98,12 @@ impl ReplicaReads {
         }
     }
 
+    /// Returns into how many data shards the chunks of a blob are divided; 1 for copies.
+    pub fn data_shards(&self, blob: BlobId) -> u8 {
+        // A volume that is not known is reported by the read.
+        self.inner.replicas.borrow().set_of_blob(blob).map_or(1, |set| set.data_shards.max(1))
+    }
+
     /// Returns the payload of a small object.
     pub async fn inline(&self, blob: BlobId) -> Result<Bytes> {
         let inner = &self.inner;

@@ -7,6 +7,7 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 
+use crate::blocking;
 use crate::data::code;
 use crate::data::replica_map::ReplicaSet;
 use crate::error::{Error, ErrorKind, Result};
@@ -41,7 +42,9 @@ pub async fn restore(
             }
         }
     }
-    let restored = code::restore(&found, set.data_shards, wanted);
+    // A large shard takes a millisecond, for which small requests must not wait.
+    let data_shards = set.data_shards;
+    let restored = blocking::run("restore a shard", move || Ok(code::restore(&found, data_shards, wanted))).await?;
     restored.map(Into::into).ok_or_else(|| Error::new(ErrorKind::Corrupt, "the shards of a chunk do not match"))
 }
 
