@@ -6,7 +6,8 @@ use onggi_cluster::metadata::object::query::{After, ListObjects};
 
 use crate::s3::error::{Result, S3Error};
 use crate::s3::router::Query;
-use crate::s3::xml::KeyEncoding;
+use crate::s3::xml::writer::XmlWriter;
+use crate::s3::xml::{KeyEncoding, Owner};
 
 /// Maximum number of entries per page.
 pub const ENTRIES_MAX: u32 = 1000;
@@ -33,6 +34,36 @@ impl Listing {
     pub fn objects(&self, after: Option<After>) -> ListObjects {
         let limit = self.limit as usize;
         ListObjects { prefix: self.prefix.clone(), delimiter: self.delimiter.clone(), after, limit }
+    }
+}
+
+/// The part that listings of versions and of uploads have in common. A place in them is a key and an ID.
+pub struct MarkedPage<'a> {
+    pub bucket: &'a str,
+    pub listing: &'a Listing,
+    pub key_marker: &'a str,
+    pub id_marker: &'a str,
+    /// `None` on the last page. After a common prefix, there is no ID.
+    pub next: Option<(&'a str, Option<String>)>,
+    pub owner: &'a Owner,
+    pub common_prefixes: &'a [String],
+}
+
+impl MarkedPage<'_> {
+    /// `id_marker` is the name of the element with the ID.
+    pub fn write_markers(&self, xml: &mut XmlWriter, id_marker: &'static str, next_id_marker: &'static str) {
+        xml.text("KeyMarker", &self.listing.encoding.encode(self.key_marker));
+        xml.text(id_marker, self.id_marker);
+        if let Some((key, id)) = &self.next {
+            xml.text("NextKeyMarker", &self.listing.encoding.encode(key));
+            xml.text_if(next_id_marker, id.as_deref());
+        }
+    }
+
+    pub fn write_delimiter_and_encoding(&self, xml: &mut XmlWriter) {
+        let Listing { delimiter, encoding, .. } = self.listing;
+        xml.text_if("Delimiter", delimiter.as_deref().map(|delimiter| encoding.encode(delimiter)).as_deref());
+        encoding.write(xml);
     }
 }
 

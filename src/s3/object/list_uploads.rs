@@ -7,13 +7,13 @@ use onggi_cluster::metadata::upload::query::{ListUploads, UploadsAfter};
 
 use crate::s3::error::{Result, S3Error};
 use crate::s3::headers::storage_class_name;
-use crate::s3::listing::Listing;
+use crate::s3::listing::{Listing, MarkedPage};
 use crate::s3::owner;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::timestamp::iso_8601;
+use crate::s3::xml::write_checksum_kind;
 use crate::s3::xml::writer::XmlWriter;
-use crate::s3::xml::{KeyEncoding, Owner, write_checksum_kind};
 use crate::services::Services;
 
 pub struct UploadEntry<'a> {
@@ -24,50 +24,28 @@ pub struct UploadEntry<'a> {
     pub storage_class: StorageClass,
 }
 
-pub struct UploadListing<'a> {
-    pub bucket: &'a str,
-    pub prefix: &'a str,
-    pub delimiter: Option<&'a str>,
-    pub encoding: KeyEncoding,
-    pub max_uploads: u32,
-    pub is_truncated: bool,
-    pub key_marker: &'a str,
-    pub upload_id_marker: &'a str,
-    pub next_key_marker: Option<&'a str>,
-    pub next_upload_id_marker: Option<&'a str>,
-    pub owner: &'a Owner,
-    pub uploads: Vec<UploadEntry<'a>>,
-    pub common_prefixes: &'a [String],
-}
-
-impl UploadListing<'_> {
-    pub fn to_xml(&self) -> String {
-        let encode = |text| self.encoding.encode(text);
-        XmlWriter::root("ListMultipartUploadsResult", |xml| {
-            xml.text("Bucket", self.bucket);
-            xml.text("KeyMarker", &encode(self.key_marker));
-            xml.text("UploadIdMarker", self.upload_id_marker);
-            xml.text_if("NextKeyMarker", self.next_key_marker.map(encode).as_deref());
-            xml.text_if("NextUploadIdMarker", self.next_upload_id_marker);
-            xml.text("Prefix", &encode(self.prefix));
-            xml.text_if("Delimiter", self.delimiter.map(encode).as_deref());
-            self.encoding.write(xml);
-            xml.number("MaxUploads", self.max_uploads);
-            xml.number("IsTruncated", self.is_truncated);
-            for upload in &self.uploads {
-                xml.nest("Upload", |xml| {
-                    xml.text("Key", &encode(upload.key));
-                    xml.text("UploadId", &upload.upload_id);
-                    self.owner.write(xml, "Initiator");
-                    self.owner.write(xml, "Owner");
-                    xml.text("StorageClass", storage_class_name(upload.storage_class));
-                    xml.text("Initiated", &iso_8601(upload.initiated_ms));
-                    write_checksum_kind(xml, upload.checksum);
-                });
-            }
-            self.encoding.write_common_prefixes(xml, self.common_prefixes);
-        })
-    }
+fn to_xml(page: &MarkedPage<'_>, uploads: &[UploadEntry<'_>]) -> String {
+    let Listing { prefix, limit, encoding, .. } = page.listing;
+    XmlWriter::root("ListMultipartUploadsResult", |xml| {
+        xml.text("Bucket", page.bucket);
+        page.write_markers(xml, "UploadIdMarker", "NextUploadIdMarker");
+        xml.text("Prefix", &encoding.encode(prefix));
+        page.write_delimiter_and_encoding(xml);
+        xml.number("MaxUploads", limit);
+        xml.number("IsTruncated", page.next.is_some());
+        for upload in uploads {
+            xml.nest("Upload", |xml| {
+                xml.text("Key", &encoding.encode(upload.key));
+                xml.text("UploadId", &upload.upload_id);
+                page.owner.write(xml, "Initiator");
+                page.owner.write(xml, "Owner");
+                xml.text("StorageClass", storage_class_name(upload.storage_class));
+                xml.text("Initiated", &iso_8601(upload.initiated_ms));
+                write_checksum_kind(xml, upload.checksum);
+            });
+        }
+        encoding.write_common_prefixes(xml, page.common_prefixes);
+    })
 }
 
 pub async fn list_multipart_uploads(services: &Services, request: Request) -> Result<Reply> {
@@ -83,23 +61,16 @@ pub async fn list_multipart_uploads(services: &Services, request: Request) -> Re
     let bucket = request.bucket()?;
     let page = services.listing.uploads(&request.principal, bucket, list).await?;
 
-    let next_upload = page.next.as_ref().and_then(|next| next.upload).map(|upload| upload.to_string());
-    let document = UploadListing {
+    let marked = MarkedPage {
         bucket: bucket.as_str(),
-        prefix: &listing.prefix,
-        delimiter: listing.delimiter.as_deref(),
-        encoding: listing.encoding,
-        max_uploads: listing.limit,
-        is_truncated: page.next.is_some(),
+        listing: &listing,
         key_marker,
-        upload_id_marker: upload_marker,
-        next_key_marker: page.next.as_ref().map(|next| next.key.as_str()),
-        next_upload_id_marker: next_upload.as_deref(),
+        id_marker: upload_marker,
+        next: page.next.as_ref().map(|next| (next.key.as_str(), next.upload.map(|id| id.to_string()))),
         owner: &owner::of(&request.principal),
-        uploads: page.uploads.iter().map(entry).collect(),
         common_prefixes: &page.common_prefixes,
     };
-    Ok(reply::xml(document.to_xml()))
+    Ok(reply::xml(to_xml(&marked, &page.uploads.iter().map(entry).collect::<Vec<_>>())))
 }
 
 /// An upload marker is ignored without a key marker.
@@ -130,34 +101,35 @@ mod tests {
     use expect_test::expect;
     use onggi_cluster::metadata::object::{ChecksumAlgorithm, ChecksumType, StorageClass};
 
-    use crate::s3::object::list_uploads::{UploadEntry, UploadListing};
+    use crate::s3::listing::{Listing, MarkedPage};
+    use crate::s3::object::list_uploads::{UploadEntry, to_xml};
     use crate::s3::xml::{KeyEncoding, Owner};
 
     #[test]
     fn uploads() {
-        let listing = UploadListing {
+        let page = MarkedPage {
             bucket: "photos",
-            prefix: "a",
-            delimiter: Some("/"),
-            encoding: KeyEncoding::Url,
-            max_uploads: 1,
-            is_truncated: true,
+            listing: &Listing {
+                prefix: "a".to_owned(),
+                delimiter: Some("/".to_owned()),
+                limit: 1,
+                encoding: KeyEncoding::Url,
+            },
             key_marker: "",
-            upload_id_marker: "",
-            next_key_marker: Some("a b"),
-            next_upload_id_marker: Some("0011"),
+            id_marker: "",
+            next: Some(("a b", Some("0011".to_owned()))),
             owner: &Owner { id: "1".to_owned(), display_name: "root".to_owned() },
-            uploads: vec![UploadEntry {
-                key: "a b",
-                upload_id: "0011".to_owned(),
-                initiated_ms: 1_255_369_830_999,
-                storage_class: StorageClass::Standard,
-                checksum: Some((ChecksumAlgorithm::Crc32, ChecksumType::Composite)),
-            }],
             common_prefixes: &["a/".to_owned()],
         };
+        let entries = [UploadEntry {
+            key: "a b",
+            upload_id: "0011".to_owned(),
+            initiated_ms: 1_255_369_830_999,
+            storage_class: StorageClass::Standard,
+            checksum: Some((ChecksumAlgorithm::Crc32, ChecksumType::Composite)),
+        }];
         expect![[r#"
             <?xml version="1.0" encoding="UTF-8"?>
-            <ListMultipartUploadsResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><Bucket>photos</Bucket><KeyMarker></KeyMarker><UploadIdMarker></UploadIdMarker><NextKeyMarker>a%20b</NextKeyMarker><NextUploadIdMarker>0011</NextUploadIdMarker><Prefix>a</Prefix><Delimiter>/</Delimiter><EncodingType>url</EncodingType><MaxUploads>1</MaxUploads><IsTruncated>true</IsTruncated><Upload><Key>a%20b</Key><UploadId>0011</UploadId><Initiator><ID>1</ID><DisplayName>root</DisplayName></Initiator><Owner><ID>1</ID><DisplayName>root</DisplayName></Owner><StorageClass>STANDARD</StorageClass><Initiated>2009-10-12T17:50:30.000Z</Initiated><ChecksumAlgorithm>CRC32</ChecksumAlgorithm><ChecksumType>COMPOSITE</ChecksumType></Upload><CommonPrefixes><Prefix>a/</Prefix></CommonPrefixes></ListMultipartUploadsResult>"#]].assert_eq(&listing.to_xml());
+            <ListMultipartUploadsResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><Bucket>photos</Bucket><KeyMarker></KeyMarker><UploadIdMarker></UploadIdMarker><NextKeyMarker>a%20b</NextKeyMarker><NextUploadIdMarker>0011</NextUploadIdMarker><Prefix>a</Prefix><Delimiter>/</Delimiter><EncodingType>url</EncodingType><MaxUploads>1</MaxUploads><IsTruncated>true</IsTruncated><Upload><Key>a%20b</Key><UploadId>0011</UploadId><Initiator><ID>1</ID><DisplayName>root</DisplayName></Initiator><Owner><ID>1</ID><DisplayName>root</DisplayName></Owner><StorageClass>STANDARD</StorageClass><Initiated>2009-10-12T17:50:30.000Z</Initiated><ChecksumAlgorithm>CRC32</ChecksumAlgorithm><ChecksumType>COMPOSITE</ChecksumType></Upload><CommonPrefixes><Prefix>a/</Prefix></CommonPrefixes></ListMultipartUploadsResult>"#]].assert_eq(&to_xml(&page, &entries));
     }
 }

@@ -7,12 +7,12 @@ use onggi_cluster::metadata::object::{ChecksumAlgorithm, ChecksumType, ETag, Sto
 use crate::s3::bucket::versioning;
 use crate::s3::error::{Result, S3Error};
 use crate::s3::headers::storage_class_name;
-use crate::s3::listing::Listing;
+use crate::s3::listing::{Listing, MarkedPage};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::timestamp::iso_8601;
+use crate::s3::xml::write_checksum_kind;
 use crate::s3::xml::writer::XmlWriter;
-use crate::s3::xml::{KeyEncoding, Owner, write_checksum_kind};
 use crate::s3::{etag, owner};
 use crate::services::Services;
 
@@ -33,61 +33,39 @@ pub struct VersionObject<'a> {
     pub storage_class: StorageClass,
 }
 
-pub struct VersionListing<'a> {
-    pub bucket: &'a str,
-    pub prefix: &'a str,
-    pub delimiter: Option<&'a str>,
-    pub encoding: KeyEncoding,
-    pub max_keys: u32,
-    pub is_truncated: bool,
-    pub key_marker: &'a str,
-    pub version_id_marker: &'a str,
-    pub next_key_marker: Option<&'a str>,
-    pub next_version_id_marker: Option<&'a str>,
-    pub owner: &'a Owner,
-    pub versions: Vec<VersionEntry<'a>>,
-    pub common_prefixes: &'a [String],
+fn to_xml(page: &MarkedPage<'_>, versions: &[VersionEntry<'_>]) -> String {
+    let Listing { prefix, limit, encoding, .. } = page.listing;
+    XmlWriter::root("ListVersionsResult", |xml| {
+        xml.text("Name", page.bucket);
+        xml.text("Prefix", &encoding.encode(prefix));
+        page.write_markers(xml, "VersionIdMarker", "NextVersionIdMarker");
+        xml.number("MaxKeys", limit);
+        page.write_delimiter_and_encoding(xml);
+        xml.number("IsTruncated", page.next.is_some());
+        for version in versions {
+            write_version(xml, page, version);
+        }
+        encoding.write_common_prefixes(xml, page.common_prefixes);
+    })
 }
 
-impl VersionListing<'_> {
-    pub fn to_xml(&self) -> String {
-        let encode = |text| self.encoding.encode(text);
-        XmlWriter::root("ListVersionsResult", |xml| {
-            xml.text("Name", self.bucket);
-            xml.text("Prefix", &encode(self.prefix));
-            xml.text("KeyMarker", &encode(self.key_marker));
-            xml.text("VersionIdMarker", self.version_id_marker);
-            xml.text_if("NextKeyMarker", self.next_key_marker.map(encode).as_deref());
-            xml.text_if("NextVersionIdMarker", self.next_version_id_marker);
-            xml.number("MaxKeys", self.max_keys);
-            xml.text_if("Delimiter", self.delimiter.map(encode).as_deref());
-            self.encoding.write(xml);
-            xml.number("IsTruncated", self.is_truncated);
-            for version in &self.versions {
-                self.write_version(xml, version);
-            }
-            self.encoding.write_common_prefixes(xml, self.common_prefixes);
-        })
-    }
-
-    fn write_version(&self, xml: &mut XmlWriter, version: &VersionEntry<'_>) {
-        let element = if version.object.is_some() { "Version" } else { "DeleteMarker" };
-        xml.nest(element, |xml| {
-            xml.text("Key", &self.encoding.encode(version.key));
-            xml.text("VersionId", &version.version_id);
-            xml.number("IsLatest", version.is_latest);
-            xml.text("LastModified", &iso_8601(version.modified_ms));
-            if let Some(object) = &version.object {
-                xml.text("ETag", &etag::quoted(object.etag));
-                write_checksum_kind(xml, object.checksum);
-                xml.number("Size", object.bytes);
-            }
-            self.owner.write(xml, "Owner");
-            if let Some(object) = &version.object {
-                xml.text("StorageClass", storage_class_name(object.storage_class));
-            }
-        });
-    }
+fn write_version(xml: &mut XmlWriter, page: &MarkedPage<'_>, version: &VersionEntry<'_>) {
+    let element = if version.object.is_some() { "Version" } else { "DeleteMarker" };
+    xml.nest(element, |xml| {
+        xml.text("Key", &page.listing.encoding.encode(version.key));
+        xml.text("VersionId", &version.version_id);
+        xml.number("IsLatest", version.is_latest);
+        xml.text("LastModified", &iso_8601(version.modified_ms));
+        if let Some(object) = &version.object {
+            xml.text("ETag", &etag::quoted(object.etag));
+            write_checksum_kind(xml, object.checksum);
+            xml.number("Size", object.bytes);
+        }
+        page.owner.write(xml, "Owner");
+        if let Some(object) = &version.object {
+            xml.text("StorageClass", storage_class_name(object.storage_class));
+        }
+    });
 }
 
 pub async fn list_object_versions(services: &Services, request: Request) -> Result<Reply> {
@@ -104,23 +82,16 @@ pub async fn list_object_versions(services: &Services, request: Request) -> Resu
     let bucket = request.bucket()?;
     let page = services.listing.versions(&request.principal, bucket, list, after).await?;
 
-    let next_version = page.next.as_ref().and_then(|next| next.version).map(|version| version.to_string());
-    let document = VersionListing {
+    let marked = MarkedPage {
         bucket: bucket.as_str(),
-        prefix: &listing.prefix,
-        delimiter: listing.delimiter.as_deref(),
-        encoding: listing.encoding,
-        max_keys: listing.limit,
-        is_truncated: page.next.is_some(),
+        listing: &listing,
         key_marker,
-        version_id_marker: version_marker,
-        next_key_marker: page.next.as_ref().map(|next| next.key.as_str()),
-        next_version_id_marker: next_version.as_deref(),
+        id_marker: version_marker,
+        next: page.next.as_ref().map(|next| (next.key.as_str(), next.version.map(|id| id.to_string()))),
         owner: &owner::of(&request.principal),
-        versions: page.versions.iter().map(entry).collect(),
         common_prefixes: &page.common_prefixes,
     };
-    Ok(reply::xml(document.to_xml()))
+    Ok(reply::xml(to_xml(&marked, &page.versions.iter().map(entry).collect::<Vec<_>>())))
 }
 
 fn after(key_marker: &str, version_marker: &str) -> Result<Option<(String, VersionSelector)>> {
@@ -160,7 +131,8 @@ mod tests {
     use expect_test::expect;
     use onggi_cluster::metadata::object::{ETag, StorageClass};
 
-    use crate::s3::object::list_versions::{VersionEntry, VersionListing, VersionObject};
+    use crate::s3::listing::{Listing, MarkedPage};
+    use crate::s3::object::list_versions::{VersionEntry, VersionObject, to_xml};
     use crate::s3::xml::{KeyEncoding, Owner};
 
     #[test]
@@ -173,26 +145,21 @@ mod tests {
             modified_ms: 0,
             object,
         };
-        let listing = VersionListing {
+        let page = MarkedPage {
             bucket: "photos",
-            prefix: "",
-            delimiter: None,
-            encoding: KeyEncoding::Plain,
-            max_keys: 1000,
-            is_truncated: true,
+            listing: &Listing { prefix: String::new(), delimiter: None, limit: 1000, encoding: KeyEncoding::Plain },
             key_marker: "",
-            version_id_marker: "",
-            next_key_marker: Some("k"),
-            next_version_id_marker: Some("null"),
+            id_marker: "",
+            next: Some(("k", Some("null".to_owned()))),
             owner: &Owner { id: "1".to_owned(), display_name: "root".to_owned() },
-            versions: vec![
-                entry("00ff", true, None),
-                entry("null", false, Some(VersionObject { etag: &etag, bytes: 3, storage_class, checksum: None })),
-            ],
             common_prefixes: &[],
         };
+        let entries = [
+            entry("00ff", true, None),
+            entry("null", false, Some(VersionObject { etag: &etag, bytes: 3, storage_class, checksum: None })),
+        ];
         expect![[r#"
             <?xml version="1.0" encoding="UTF-8"?>
-            <ListVersionsResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><Name>photos</Name><Prefix></Prefix><KeyMarker></KeyMarker><VersionIdMarker></VersionIdMarker><NextKeyMarker>k</NextKeyMarker><NextVersionIdMarker>null</NextVersionIdMarker><MaxKeys>1000</MaxKeys><IsTruncated>true</IsTruncated><DeleteMarker><Key>k</Key><VersionId>00ff</VersionId><IsLatest>true</IsLatest><LastModified>1970-01-01T00:00:00.000Z</LastModified><Owner><ID>1</ID><DisplayName>root</DisplayName></Owner></DeleteMarker><Version><Key>k</Key><VersionId>null</VersionId><IsLatest>false</IsLatest><LastModified>1970-01-01T00:00:00.000Z</LastModified><ETag>&quot;01010101010101010101010101010101&quot;</ETag><Size>3</Size><Owner><ID>1</ID><DisplayName>root</DisplayName></Owner><StorageClass>STANDARD</StorageClass></Version></ListVersionsResult>"#]].assert_eq(&listing.to_xml());
+            <ListVersionsResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><Name>photos</Name><Prefix></Prefix><KeyMarker></KeyMarker><VersionIdMarker></VersionIdMarker><NextKeyMarker>k</NextKeyMarker><NextVersionIdMarker>null</NextVersionIdMarker><MaxKeys>1000</MaxKeys><IsTruncated>true</IsTruncated><DeleteMarker><Key>k</Key><VersionId>00ff</VersionId><IsLatest>true</IsLatest><LastModified>1970-01-01T00:00:00.000Z</LastModified><Owner><ID>1</ID><DisplayName>root</DisplayName></Owner></DeleteMarker><Version><Key>k</Key><VersionId>null</VersionId><IsLatest>false</IsLatest><LastModified>1970-01-01T00:00:00.000Z</LastModified><ETag>&quot;01010101010101010101010101010101&quot;</ETag><Size>3</Size><Owner><ID>1</ID><DisplayName>root</DisplayName></Owner><StorageClass>STANDARD</StorageClass></Version></ListVersionsResult>"#]].assert_eq(&to_xml(&page, &entries));
     }
 }
