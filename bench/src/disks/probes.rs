@@ -17,7 +17,7 @@ const FILL_BUCKET: &str = "room";
 const FILL_BYTES: usize = 16 << 20;
 const FILL_CLIENTS: usize = 4;
 /// While one of several disks is full, uploads may fail with 503 and succeed when they are repeated.
-const FAILURES_MAX: u32 = 60;
+const FAILURES_MAX: u32 = 20;
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const SMALL_BYTES: usize = 4096;
 const SMALL_PAUSE: Duration = Duration::from_millis(10);
@@ -58,6 +58,10 @@ async fn fill(mut client: Client, number: usize, body: Bytes) -> anyhow::Result<
         client.abandon();
         failures += 1;
         if failures == FAILURES_MAX {
+            // MinIO has no other answer when only some of its disks are full.
+            if failure.contains("SlowDownWrite") {
+                return Ok(stored);
+            }
             bail!("after {stored} objects, PUT {path} failed {FAILURES_MAX} times, at last with {failure}");
         }
         sleep(RETRY_PAUSE).await;
