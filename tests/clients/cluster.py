@@ -26,7 +26,9 @@ class Member:
 
     def __init__(self, binary: Path, folder: Path, keys: tuple[str, str]):
         self.binary, self.data_dir, self.log, self.keys = binary, folder / "data", folder / "onggi.log", keys
-        self.s3_port, self.web_port, self.peer_port = free_ports(3)
+        self.s3_port, self.web_port, peer_port = free_ports(3)
+        self.peer_address = f"127.0.0.1:{peer_port}"
+        self.more_data_dirs: list[Path] = []
         self.process = None
 
     def start(self, invitation: dict | None = None) -> None:
@@ -36,13 +38,15 @@ class Member:
             "--data-dir", str(self.data_dir),
             "--s3-listen", f"127.0.0.1:{self.s3_port}",
             "--web-listen", f"127.0.0.1:{self.web_port}",
-            "--peer-listen", f"127.0.0.1:{self.peer_port}",
+            "--peer-listen", self.peer_address,
             "--set", "cluster.groups=4",
             # Longer than the default, because load balancers may stall for a moment on a busy machine.
             "--set", "gateway.stop_grace=12s",
             # The address of the balancers.
             "--set", "gateway.trusted_proxies=127.0.0.1",
         ]
+        for data_dir in self.more_data_dirs:
+            command += ["--data-dir", str(data_dir)]
         environment = self._environment()
         if invitation:
             command += ["--join", invitation["join"]]

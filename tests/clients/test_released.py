@@ -2,18 +2,24 @@
 
 `tests/released/COMMIT` has data directories of a node of that commit, one after a normal stop and one after a kill, and
 `found.json`, everything that an S3 client saw in them. Files of the drive are included as versions in its bucket.
+Its folders `disks` and `cluster` have one machine with three disks and three machines, both killed, with several users.
 """
 
 import hashlib
 import json
 import os
+import shutil
 import tarfile
+import time
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from botocore.exceptions import ClientError
 
+from cluster import MOVE_SECONDS_MAX, Member
+from endpoint import Endpoint
 from server import Server
 
 RELEASES = Path(__file__).resolve().parent.parent / "released"
@@ -37,6 +43,74 @@ def test_data_of_a_release_opens_whole(archive, tmp_path):
         assert look(replace(server.endpoint, **ROOT_KEY).boto3()) == json.loads((archive.parent / "found.json").read_text())
     finally:
         server.stop()
+
+
+@pytest.fixture
+def members():
+    members = []
+    yield members
+    for member in members:
+        if member.is_running():
+            member.kill()
+
+
+@pytest.mark.parametrize("folder", sorted(RELEASES.glob("*/disks")), ids=lambda path: path.parent.name)
+def test_several_disks_of_a_release_get_copies_and_survive_the_loss_of_one(folder, members, tmp_path):
+    users = unpack(folder, tmp_path)
+    machine = Member(Path(os.environ["ONGGI_BIN"]), tmp_path, tuple(ROOT_KEY.values()))
+    machine.data_dir, *machine.more_data_dirs = sorted(tmp_path.glob("disk*"))
+    members.append(machine)
+    # Extents end in zeros.
+    fullest = max(machine.more_data_dirs, key=lambda disk: sum(len(file.read_bytes().rstrip(b"\0")) for file in disk.glob("extents/*")))
+    machine.start()
+    # The old bytes are on their way to other disks, or about to be.
+    check(machine, users)
+    machine.kill()
+    machine.start()
+    wait_until_safe(members, "disks_may_fail")
+    machine.kill()
+    shutil.rmtree(fullest)
+    machine.start()
+    check(machine, users)
+
+
+@pytest.mark.parametrize("folder", sorted(RELEASES.glob("*/cluster")), ids=lambda path: path.parent.name)
+def test_a_cluster_of_a_release_gets_volumes_and_survives_the_loss_of_a_machine(folder, members, tmp_path):
+    users = unpack(folder, tmp_path)
+    for number in (1, 2, 3):
+        member = Member(Path(os.environ["ONGGI_BIN"]), tmp_path / f"n{number}", tuple(ROOT_KEY.values()))
+        # The nodes find each other at the addresses in their records.
+        member.peer_address = f"127.0.19.{number}:9002"
+        members.append(member)
+    with ThreadPoolExecutor() as threads:
+        list(threads.map(Member.start, members))
+    check(members[0], users)
+    wait_until_safe(members, "hosts_may_fail")
+    members[0].kill()
+    check(members[1], users)
+
+
+def unpack(folder, target):
+    with tarfile.open(folder / "killed.tar.xz") as packed:
+        packed.extractall(target, filter="data")
+    return json.loads((folder / "found.json").read_text())
+
+
+def check(member, users):
+    for user in users:
+        s3 = Endpoint(f"http://127.0.0.1:{member.s3_port}", user["access_key"], user["secret_key"]).boto3()
+        assert look(s3) == user["found"]
+
+
+def wait_until_safe(members, may_fail):
+    member, deadline = members[-1], time.monotonic() + MOVE_SECONDS_MAX
+    while True:
+        safety = member.admin("status")["safety"]
+        has_volumes = any("creating volumes" in each.log.read_text(errors="replace") for each in members)
+        if has_volumes and safety[may_fail] >= 1 and safety["volumes_moving"] == 0:
+            return
+        assert time.monotonic() < deadline, f"{safety}\n{member.log_tail()}"
+        time.sleep(0.5)
 
 
 def look(s3):
