@@ -151,6 +151,11 @@ def test_a_balancer_of_connections_names_the_client(announced_server, announceme
         balancer.kill()
 
 
+def failed_requests(cluster, bucket: str) -> str:
+    lines = [line for member in cluster.members for line in member.log.read_text().splitlines() if f"/{bucket}" in line]
+    return "\n".join(line for line in lines if " status=5" in line or "complete=false" in line) or "no node logged a failure"
+
+
 def test_one_of_three_nodes_is_killed(cluster, balancer, tmp_path):
     with load(balancer, tmp_path, "killed") as running:
         cluster.members[1].kill()
@@ -168,7 +173,7 @@ def test_one_of_three_nodes_is_stopped(cluster, tmp_path):
         cluster.members[2].start()
         time.sleep(SECONDS_BEFORE)
     running.check("a stop of one of three")
-    assert running.retries == 0
+    assert running.retries == 0, failed_requests(cluster, running.bucket)
 
 
 def test_a_node_is_drained(cluster, tmp_path):
@@ -182,4 +187,4 @@ def test_a_node_is_drained(cluster, tmp_path):
         cluster.members[0].stop()
         time.sleep(SECONDS_BEFORE)
     running.check("a drain of one of four")
-    assert running.retries == 0
+    assert running.retries == 0, failed_requests(cluster, running.bucket)
