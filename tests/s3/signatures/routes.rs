@@ -48,6 +48,15 @@ impl Fixture {
         for bucket in [BUCKET, OTHER_BUCKET, EMPTY_BUCKET, FOLLOWED_BUCKET] {
             let _ = client.create_bucket().bucket(bucket).send().await;
         }
+        // Only an encrypted bucket is replicated into an encrypted one.
+        let default = ServerSideEncryptionByDefault::builder().sse_algorithm(ServerSideEncryption::Aes256).build();
+        let rule =
+            ServerSideEncryptionRule::builder().apply_server_side_encryption_by_default(default.unwrap()).build();
+        let rules = ServerSideEncryptionConfiguration::builder().rules(rule).build().unwrap();
+        for bucket in [BUCKET, FOLLOWED_BUCKET] {
+            let put = client.put_bucket_encryption().bucket(bucket).server_side_encryption_configuration(rules.clone());
+            put.send().await.unwrap();
+        }
         for bucket in [BUCKET, FOLLOWED_BUCKET] {
             let enabled = VersioningConfiguration::builder().status(BucketVersioningStatus::Enabled).build();
             client.put_bucket_versioning().bucket(bucket).versioning_configuration(enabled).send().await.unwrap();
@@ -90,12 +99,6 @@ impl Fixture {
         let rule = OwnershipControlsRule::builder().object_ownership(ObjectOwnership::BucketOwnerEnforced).build();
         let controls = OwnershipControls::builder().rules(rule.unwrap()).build().unwrap();
         client.put_bucket_ownership_controls().bucket(BUCKET).ownership_controls(controls).send().await.unwrap();
-        let default = ServerSideEncryptionByDefault::builder().sse_algorithm(ServerSideEncryption::Aes256).build();
-        let rule =
-            ServerSideEncryptionRule::builder().apply_server_side_encryption_by_default(default.unwrap()).build();
-        let rules = ServerSideEncryptionConfiguration::builder().rules(rule).build().unwrap();
-        let put = client.put_bucket_encryption().bucket(BUCKET).server_side_encryption_configuration(rules);
-        put.send().await.unwrap();
         let index = IndexDocument::builder().suffix("index.html").build().unwrap();
         let website = WebsiteConfiguration::builder().index_document(index).build();
         client.put_bucket_website().bucket(BUCKET).website_configuration(website).send().await.unwrap();
