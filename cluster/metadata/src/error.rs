@@ -61,7 +61,7 @@ impl From<engine::Error> for Error {
             engine::ErrorKind::NotFound => ErrorKind::NotFound,
             engine::ErrorKind::Full => ErrorKind::Full,
             engine::ErrorKind::Corrupt => ErrorKind::Corrupt,
-            // Never reaches a caller: `metadata::view::InMemoryView` reads again where it may block.
+            // Never reaches a caller: the cluster's `InMemoryView` reads again where it may block.
             engine::ErrorKind::WouldBlock => ErrorKind::Internal,
             engine::ErrorKind::DiskFailed | engine::ErrorKind::Internal => ErrorKind::Internal,
         };
