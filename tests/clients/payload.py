@@ -72,12 +72,17 @@ def build_tree(root: Path) -> Path:
     sizes.mkdir()
     for size in SIZES:
         (sizes / str(size)).write_bytes(payload(size))
-    # S3 stores whole seconds. A file that was changed in the second of its upload would look newer than its copy and be
-    # sent again.
+    backdate(root)
+    return root
+
+
+def backdate(root: Path) -> None:
+    """Makes everything below `root` an hour old. S3 lists whole seconds, so a file that was changed in the second of
+    its upload would look newer than its copy and be sent again.
+    """
     an_hour_ago = time.time() - 3600
     for path in root.rglob("*"):
         os.utime(path, (an_hour_ago, an_hour_ago))
-    return root
 
 
 def describe_tree(root: Path) -> dict[str, str]:

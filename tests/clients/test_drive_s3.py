@@ -12,7 +12,7 @@ from botocore.exceptions import ClientError
 
 from drive_pair import Drive
 from drive_user import PASSWORD, endpoint_of, s3_of, sign_up
-from payload import MIB, describe_tree, payload
+from payload import MIB, backdate, describe_tree, payload
 
 BUCKET = "ana--drive"
 
@@ -96,6 +96,7 @@ def test_aws_cli_on_a_drive(aws, drive, tmp_path):
     for name, size in [("a.txt", 5), ("sub/b.bin", 70_000), ("sub/large.bin", 20 * MIB)]:
         (source / name).parent.mkdir(parents=True, exist_ok=True)
         (source / name).write_bytes(payload(size))
+    backdate(source)
     aws("s3", "sync", source, folder, "--no-progress")
     assert aws("s3", "sync", source, folder, "--no-progress") == "", "nothing changed, so nothing is sent"
     listed = aws("s3", "ls", f"{folder}/").split()
