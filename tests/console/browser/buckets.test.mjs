@@ -20,7 +20,6 @@ const read = async (bucket, key) => {
   const response = await ana.page.request.get(`${node.web}/account/buckets/${bucket}/object?${new URLSearchParams({ key })}`)
   return response.ok() ? response.body() : response.status()
 }
-const isUploaded = (name) => ana.page.locator('li[data-state=done]', { hasText: name }).waitFor()
 
 async function create(name, ...wishes) {
   const { page } = ana
@@ -53,11 +52,12 @@ test('files come in, and are found by the beginning of their names', async () =>
   writeFileSync(join(folder, '2026/may/a #1?.txt'), 'kept as it is')
   await page.setInputFiles('input[data-role=folder]', join(folder, '2026'))
   await give(file('note.txt', 'first'), file('other.txt', 'other'))
-  await isUploaded('other.txt')
+  for (const name of ['a #1?.txt', 'note.txt', 'other.txt']) await ana.hasUploaded(name)
   await ana.sees('2026')
   await give(file('note.txt', 'second'))
   await page.click('dialog >> text=New version')
   await page.waitForSelector('dialog', { state: 'detached' })
+  await ana.hasUploaded('note.txt', 2)
   await page.waitForSelector('text=3 items')
   assert.equal(String(await read('photos', 'note.txt')), 'second')
 
@@ -82,7 +82,7 @@ test('files come in, and are found by the beginning of their names', async () =>
 test('a large file is uploaded in pieces', async () => {
   const path = large('film.bin', 20)
   await ana.page.setInputFiles('input[data-role=files]', path)
-  await isUploaded('film.bin')
+  await ana.hasUploaded('film.bin')
   const stored = createHash('sha256').update(await read('photos', 'film.bin')).digest('hex')
   assert.equal(stored, await digest(path))
 })
@@ -135,6 +135,7 @@ test('what was deleted comes back, at once or later', async () => {
   await ana.presses('Delete')
   await page.waitForSelector('text=Deleted 2 files.')
   assert.equal(await read('photos', 'other.txt'), 404)
+  await ana.row('other.txt').waitFor({ state: 'detached' })
   await page.click('button:text-is("Undo")')
   await ana.sees('2026')
   await ana.sees('other.txt')

@@ -17,6 +17,7 @@ test('a new version, and the old one again', async () => {
   await give(file('note.txt', 'second'))
   await ana.page.click('dialog >> text=New version')
   await ana.page.waitForSelector('dialog', { state: 'detached' })
+  await ana.hasUploaded('note.txt', 2)
   await ana.select('note.txt')
   await ana.page.click('[role=toolbar] >> text=Versions')
   await ana.page.locator('dialog li').nth(1).waitFor()
@@ -56,8 +57,11 @@ test('renamed, thrown away, and taken back, by keys', async () => {
   await ana.select('draft.txt')
   await ana.presses('F2')
   await ana.page.fill('dialog input', 'letter.txt')
+  const renamed = ana.page.waitForResponse('**/files/move')
   await ana.page.keyboard.press('Enter')
   await ana.sees('letter.txt')
+  // The new name shows before the server has answered, and a reload would cancel the request.
+  await renamed
   await ana.page.reload()
   await ana.sees('letter.txt')
   await ana.select('letter.txt')
@@ -116,6 +120,7 @@ test('what another tab does is seen at once', async () => {
 
 test('what was found is as it is now', async () => {
   await give(file('needle.txt', 'thin'), file('needle case.txt', 'wood'))
+  await ana.hasUploaded('needle.txt')
   await ana.sees('needle case.txt')
   await ana.page.goto(`${node.web}/search?q=needle`)
   await ana.select('needle.txt')
@@ -166,15 +171,27 @@ test('a finger that stays chooses, and then taps choose more', async () => {
   await person.context.close()
 })
 
+/** Pages, each with an element that shows that its content has been fetched. */
+const pages = {
+  drive: '[role=row][aria-rowindex="2"]',
+  shared: 'text=You have no shared links',
+  trash: 'main li',
+  devices: 'main li',
+  connect: 'pre:has-text("ana--drive")',
+  'search?q=note': '[role=row][aria-rowindex="2"]',
+  docs: 'h1',
+}
+
 for (const options of [{}, { colorScheme: 'dark' }, phone]) {
   test(`every page is accessible ${JSON.stringify(options)}`, async () => {
     const person = await browser.person(options)
     await person.signIn(node, user)
-    for (const at of ['drive', 'shared', 'trash', 'devices', 'connect', 'search?q=note', 'docs']) {
+    for (const [at, content] of Object.entries(pages)) {
       await person.page.goto(`${node.web}/${at}`)
       await person.page.waitForSelector('h1, [role=grid]')
-      // Wait for content that is fetched, to check it, too.
-      await person.page.waitForTimeout(500)
+      await person.page.waitForSelector(content)
+      // The used space is fetched, too. Phones hide it.
+      if (at !== 'docs') await person.page.waitForSelector('text=/ used$/', { state: 'attached' })
       await person.checkAccessibility(at)
     }
     person.isContent()

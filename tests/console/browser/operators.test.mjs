@@ -143,8 +143,10 @@ test('what the page cannot put in a line is shown as it is', async () => {
   }
   const statement = { Effect: 'Allow', Action: 's3:GetObject', Resource: 'arn:aws:s3:::photos/<b>*' }
   await make({ description: 'by hand', policy: JSON.stringify({ Statement: [statement] }) })
-  await make({ description: 'soon over', expires_ms: Date.now() + 1000 })
-  await new Promise((resolve) => setTimeout(resolve, 1000))
+  // The server refuses a key that has expired when the request arrives, which may take long on a busy machine.
+  const expires = Date.now() + 4000
+  await make({ description: 'soon over', expires_ms: expires })
+  await page.waitForFunction((time) => Date.now() > time, expires)
   await page.click('nav >> text=Server')
   await page.click('[aria-label="Edit ana"]')
   await page.waitForSelector('dialog li:has-text("soon over") em:text-is("expired")')

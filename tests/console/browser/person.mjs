@@ -77,6 +77,11 @@ export class Person {
     return this.row(name).waitFor()
   }
 
+  /** Waits until this many uploads of a name are done. The row of a folder or of an older version shows earlier. */
+  hasUploaded(name, times = 1) {
+    return this.page.locator('li[data-state=done]', { hasText: name }).nth(times - 1).waitFor()
+  }
+
   async select(name) {
     await this.row(name).locator('.tick').click()
   }

@@ -63,6 +63,8 @@ test('a program that deletes most of it is held, undone, and allowed', async () 
   for (let number = 0; number < 50; number++) assert.equal(await call('create_folder', { path: `/sync/0/${number}` }), 200)
   for (let number = 1; number < 27; number++) assert.equal(await call('copy', { from: '/sync/0', to: `/sync/${number}` }), 200)
   assert.equal(await deleteAll(call), 409)
+  // This clock runs like the real one, but can be put forward.
+  await ana.page.clock.install()
   await ana.page.reload()
   await ana.page.waitForSelector('text=“old laptop” deleted 1,071 of')
   await ana.checkAccessibility('a held device')
@@ -71,7 +73,8 @@ test('a program that deletes most of it is held, undone, and allowed', async () 
   await ana.page.waitForSelector('text=“old laptop” deleted', { state: 'detached' })
 
   assert.equal(await deleteAll(call), 409)
-  // The page notices it without a reload.
+  // The page notices it without a reload, because it asks every 20 seconds.
+  await ana.page.clock.fastForward(20_000)
   await ana.page.waitForSelector('text=“old laptop” deleted')
   await ana.page.click('text=Allow deletions')
   await ana.page.waitForSelector('text=“old laptop” deleted', { state: 'detached' })

@@ -22,6 +22,7 @@ test('a folder comes as it is', async () => {
   writeFileSync(join(folder, 'tree/sub/a.txt'), 'a')
   writeFileSync(join(folder, 'tree/b.txt'), 'b')
   await ana.page.setInputFiles('input[data-role=folder]', join(folder, 'tree'))
+  for (const name of ['a.txt', 'b.txt']) await ana.hasUploaded(name)
   await ana.sees('tree')
   await ana.page.goto(`${node.web}/drive/tree`)
   await ana.sees('b.txt')
@@ -44,6 +45,7 @@ test('what is dropped goes where it is dropped', async () => {
 })
 
 test('a picture from the clipboard is uploaded', async () => {
+  await ana.page.waitForSelector('[role=grid]')
   await ana.page.evaluate(() => {
     const clipboardData = new DataTransfer()
     clipboardData.items.add(new File(['seen'], 'screenshot.png', { type: 'image/png' }))
