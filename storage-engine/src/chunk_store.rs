@@ -133,7 +133,7 @@ impl ChunkStore {
         self.blocking(move |store| store.read(chunk, range)).await
     }
 
-    /// Like `read`, but from `start` to the end of the chunk.
+    /// Like `read`, but from `start` to the end of the chunk, and past the page cache: repairs read each chunk once.
     pub async fn read_from(&self, chunk: ChunkId, start: u32) -> Result<Bytes> {
         self.blocking(move |store| store.read_from(chunk, start)).await
     }

@@ -18,7 +18,7 @@ use crate::chunk_store::layout::{
     BLOCK_BYTES, BlockHasher, DiskId, EXTENT_HEADER_BYTES, ExtentId, FRAME_ALIGNMENT, FRAME_HEADER_BYTES, FrameHeader,
     FramePlace, PAYLOAD_BYTES_MAX, block_count, frame_bytes, padding_bytes,
 };
-use crate::chunk_store::reader::{ReadFault, Verified, read_range};
+use crate::chunk_store::reader::{Caching, ReadFault, Verified, read_range};
 use crate::chunk_store::store::lock;
 use crate::disk::Poison;
 use crate::env::DiskFile;
@@ -179,7 +179,8 @@ impl FrameScan {
 
     /// Reads and verifies the whole payload.
     pub fn payload(&mut self, frame: &ScannedFrame) -> Verified {
-        let payload = read_range(&*self.file, frame.header.chunk, frame.place, 0..frame.place.payload_bytes);
+        let payload =
+            read_range(&*self.file, frame.header.chunk, frame.place, 0..frame.place.payload_bytes, Caching::Bypass);
         if let Err(ReadFault::Unreadable(_)) = &payload {
             self.unreadable_from.get_or_insert(frame.place.offset);
         }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::index::Origin;
 use super::lane::Appended;
 use super::layout::{EXTENT_HEADER_BYTES, ExtentId};
-use super::reader::{Verified, read_range};
+use super::reader::{Caching, Verified, read_range};
 use super::store::Store;
 use crate::chunk_store::extent::{Frame, FrameScan};
 use crate::chunk_store::index::{ExtentRecord, Place};
@@ -151,7 +151,7 @@ impl GarbageCollector {
             return Ok(());
         }
         for (chunk, place) in self.store.index.chunks_within(work.extent, gap)? {
-            let payload = || read_range(&*work.file, chunk, place, 0..place.payload_bytes);
+            let payload = || read_range(&*work.file, chunk, place, 0..place.payload_bytes, Caching::Bypass);
             self.copy(chunk, place, chunk.blob().created_ms(), payload, copies)?;
         }
         Ok(())

@@ -1,4 +1,5 @@
 //! Reader: reads verified ranges of chunks, each with one disk read.
+//! Owns: which bytes go through the page cache.
 //! Invariant: no byte is returned unless the checksum of its block matched.
 
 use std::collections::BTreeMap;
@@ -13,28 +14,67 @@ use crate::chunk_store::layout::{BLOCK_BYTES, BlockHasher, block_offset, block_p
 use crate::chunk_store::store::{Store, lock};
 use crate::env::{Buffer, DiskFile};
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::{BlobId, ChunkId};
+use crate::id::{BlobId, ChunkId, mix64};
 
 /// The garbage collector may move a chunk between the lookup and the opening of the file, but not this often in a row.
 const LOOKUPS_MAX: usize = 4;
 
+/// Whether the bytes of a read are likely to be read again soon.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Caching {
+    Keep,
+    /// Repair, scrub, recovery and the garbage collector read much, and each byte once.
+    Bypass,
+}
+
+/// Ranges whose reads are counted. They have up to 1 MiB each, so more of them would not fit the page cache anyway.
+const RECENT_READS_MAX: usize = 16 * 1024;
+
+/// To bring a range into the page cache takes about as much processor time as three reads past it.
+const READS_BEFORE_CACHING: u8 = 3;
+
+/// Counts how often the ranges of large bodies were read lately. A range takes the slot of an earlier one.
+pub struct RecentReads(Mutex<Vec<(u32, u8)>>);
+
+impl Default for RecentReads {
+    fn default() -> Self {
+        Self(Mutex::new(vec![(0, 0); RECENT_READS_MAX]))
+    }
+}
+
+impl RecentReads {
+    /// Most large bodies are read once, and would push everything else out of the cache. The first chunk of a body is
+    /// always cached, and so are all smaller bodies.
+    fn count(&self, chunk: ChunkId, start: u32) -> Caching {
+        if chunk.number() == 0 {
+            return Caching::Keep;
+        }
+        let key = mix64(u64::from(crc32fast::hash(chunk.as_bytes())) << 32 | u64::from(start));
+        let tag = (key >> 32) as u32;
+        let slot = &mut lock(&self.0)[key as usize % RECENT_READS_MAX];
+        let before = if slot.0 == tag { slot.1 } else { 0 };
+        *slot = (tag, before.saturating_add(1));
+        if before < READS_BEFORE_CACHING { Caching::Bypass } else { Caching::Keep }
+    }
+}
+
 impl Store {
     pub fn read(&self, chunk: ChunkId, range: Range<u32>) -> Result<Bytes> {
-        self.read_of_place(chunk, |_| range.clone())
+        self.read_of_place(chunk, self.recent_reads.count(chunk, range.start), |_| range.clone())
     }
 
     pub fn read_from(&self, chunk: ChunkId, start: u32) -> Result<Bytes> {
-        self.read_of_place(chunk, |place| start..place.payload_bytes)
+        self.read_of_place(chunk, Caching::Bypass, |place| start..place.payload_bytes)
     }
 
-    fn read_of_place(&self, chunk: ChunkId, range: impl Fn(Place) -> Range<u32>) -> Result<Bytes> {
+    fn read_of_place(&self, chunk: ChunkId, caching: Caching, range: impl Fn(Place) -> Range<u32>) -> Result<Bytes> {
         let mut missing = None;
         for _ in 0..LOOKUPS_MAX {
             let Some(place) = self.index.find(chunk)? else {
                 return Err(Error::new(ErrorKind::NotFound, format!("read chunk {chunk:?}")));
             };
             match self.files.get(place.extent) {
-                Ok(file) => return self.read_place(&*file, chunk, place, range(place)),
+                Ok(file) => return self.read_place(&*file, chunk, place, range(place), caching),
                 Err(error) if error.kind == ErrorKind::NotFound => missing = Some(error),
                 Err(error) => return Err(error),
             }
@@ -45,12 +85,19 @@ impl Store {
         Err(missing.into_iter().fold(error, Error::with_source))
     }
 
-    fn read_place(&self, file: &dyn DiskFile, chunk: ChunkId, place: Place, range: Range<u32>) -> Result<Bytes> {
+    fn read_place(
+        &self,
+        file: &dyn DiskFile,
+        chunk: ChunkId,
+        place: Place,
+        range: Range<u32>,
+        caching: Caching,
+    ) -> Result<Bytes> {
         if range.start > range.end || range.end > place.payload_bytes {
             let context = format!("read {range:?} of chunk {chunk:?}, which has {} bytes", place.payload_bytes);
             return Err(Error::new(ErrorKind::Internal, context));
         }
-        match read_range(file, chunk, place, range) {
+        match read_range(file, chunk, place, range, caching) {
             Ok(bytes) => {
                 self.counters.reads.add(1);
                 self.counters.read_bytes.add(bytes.len() as u64);
@@ -79,7 +126,7 @@ pub type Verified = std::result::Result<Bytes, ReadFault>;
 
 /// Reads and verifies the blocks that cover `range`. Payload and checksums are read into two buffers, so that the
 /// payload is contiguous without being copied.
-pub fn read_range(file: &dyn DiskFile, chunk: ChunkId, place: Place, range: Range<u32>) -> Verified {
+pub fn read_range(file: &dyn DiskFile, chunk: ChunkId, place: Place, range: Range<u32>, caching: Caching) -> Verified {
     if range.is_empty() {
         return Ok(Bytes::new());
     }
@@ -93,7 +140,11 @@ pub fn read_range(file: &dyn DiskFile, chunk: ChunkId, place: Place, range: Rang
     let blocks = payload.chunks_mut(BLOCK_BYTES as usize).zip(&mut checksums);
     let mut slices: Vec<IoSliceMut<'_>> =
         blocks.flat_map(|(block, checksum)| [IoSliceMut::new(block), IoSliceMut::new(checksum)]).collect();
-    file.read_vectored_at(&mut slices, place.offset + block_offset(first))?;
+    let offset = place.offset + block_offset(first);
+    match caching {
+        Caching::Keep => file.read_vectored_at(&mut slices, offset)?,
+        Caching::Bypass => file.read_once_at(&mut slices, offset)?,
+    }
 
     let hasher = BlockHasher::new(chunk);
     for (number, (block, checksum)) in (first..).zip(payload.chunks(BLOCK_BYTES as usize).zip(&checksums)) {
@@ -149,5 +200,23 @@ impl Quarantine {
     pub fn list(&self) -> Vec<DamagedChunk> {
         let chunks = lock(&self.chunks);
         chunks.iter().map(|(chunk, reason)| DamagedChunk { chunk: *chunk, reason: reason.clone() }).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Caching::{Bypass, Keep};
+    use super::{RECENT_READS_MAX, RecentReads};
+    use crate::id::{BlobId, OwnerKey};
+
+    #[test]
+    fn a_large_body_is_cached_once_it_is_read_often() {
+        let (reads, blob) = (RecentReads::default(), BlobId::new(OwnerKey(1), 2, 3));
+        assert_eq!(reads.count(blob.chunk(0), 0), Keep);
+        assert_eq!([(); 5].map(|()| reads.count(blob.chunk(1), 0)), [Bypass, Bypass, Bypass, Keep, Keep]);
+        assert_eq!(reads.count(blob.chunk(1), 1 << 20), Bypass, "another range");
+        let long = 2..20 * RECENT_READS_MAX as u32;
+        assert!(long.map(|number| reads.count(blob.chunk(number), 0)).all(|caching| caching == Bypass));
+        assert_eq!(reads.count(blob.chunk(1), 0), Bypass, "it was long ago");
     }
 }

@@ -13,7 +13,7 @@ use super::index::{DurableFrame, Index, Origin};
 use super::index_store::IndexStore;
 use super::layout::{EXTENT_HEADER_BYTES, ExtentHeader, ExtentId, HeaderFault};
 use super::open_files::OpenFiles;
-use super::reader::read_range;
+use super::reader::{Caching, read_range};
 use super::store::Store;
 use crate::chunk_store::ChunkStoreOptions;
 use crate::chunk_store::extent::FrameScan;
@@ -168,7 +168,7 @@ impl Store {
 
     fn is_intact(&self, chunk: ChunkId, place: Place) -> bool {
         let file = self.files.get(place.extent);
-        file.is_ok_and(|file| read_range(&*file, chunk, place, 0..place.payload_bytes).is_ok())
+        file.is_ok_and(|file| read_range(&*file, chunk, place, 0..place.payload_bytes, Caching::Bypass).is_ok())
     }
 }
 

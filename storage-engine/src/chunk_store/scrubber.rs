@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::layout::{EXTENT_HEADER_BYTES, ExtentId};
-use super::reader::{Verified, read_range};
+use super::reader::{Caching, Verified, read_range};
 use super::store::Store;
 use crate::chunk_store::ScrubStatus;
 use crate::chunk_store::extent::FrameScan;
@@ -146,7 +146,7 @@ impl Scrubber {
         for (chunk, place) in self.store.index.chunks_within(extent, gap)? {
             tracing::warn!(?chunk, ?place, "the frame header of a chunk is damaged");
             self.position.errors += 1;
-            self.judge(chunk, place, read_range(file, chunk, place, 0..place.payload_bytes))?;
+            self.judge(chunk, place, read_range(file, chunk, place, 0..place.payload_bytes, Caching::Bypass))?;
         }
         Ok(())
     }

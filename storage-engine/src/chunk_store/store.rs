@@ -12,7 +12,7 @@ use crate::chunk_store::index::{ExtentRecord, Index, Origin};
 use crate::chunk_store::lane::{Appended, Lane};
 use crate::chunk_store::layout::ExtentId;
 use crate::chunk_store::open_files::OpenFiles;
-use crate::chunk_store::reader::Quarantine;
+use crate::chunk_store::reader::{Quarantine, RecentReads};
 use crate::chunk_store::{ChunkStoreOptions, Counters, ScrubStatus, Status};
 use crate::disk::Poison;
 use crate::env::{Environment, spawn_blocking};
@@ -27,6 +27,7 @@ pub struct Store {
     pub files: OpenFiles,
     pub counters: Counters,
     pub quarantine: Quarantine,
+    pub recent_reads: RecentReads,
     scrub: Mutex<ScrubStatus>,
     lanes: Vec<Mutex<Lane>>,
     /// Chunks that survive garbage collection are likely to live long, so they are kept apart from new ones.
@@ -51,6 +52,7 @@ impl Store {
             next_extent: AtomicU64::new(next_extent.0),
             counters: Counters::default(),
             quarantine: Quarantine::default(),
+            recent_reads: RecentReads::default(),
             scrub: Mutex::default(),
             options,
             environment,

@@ -1,10 +1,10 @@
-//! Direct writes: large writes go from aligned memory to the disk, past the page cache. Copying into that cache takes
-//! several times the processor time of everything else that a disk write needs.
+//! Direct I/O: large writes, and large reads that nobody will repeat, go between aligned memory and the disk, past the
+//! page cache. Filling that cache takes several times the processor time of everything else that they need.
 //! Owns: which part of a write is aligned, and the memory that it is copied to.
 //! Invariant: a page of the file is written either directly or through the page cache, never both ways at once.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, IoSliceMut, Read};
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
@@ -17,6 +17,9 @@ use crate::env::buffer::{BUFFER_BYTES, Buffer, PAGE_BYTES};
 /// Smaller writes are faster through the page cache, where one sync writes several of them.
 const WRITE_BYTES_MIN: usize = 256 << 10;
 
+/// Smaller reads are faster through the page cache, which reads ahead.
+const READ_BYTES_MIN: usize = 256 << 10;
+
 /// A second handle of a file, for its large writes.
 pub struct DirectFile {
     file: File,
@@ -27,7 +30,7 @@ pub struct DirectFile {
 impl DirectFile {
     /// Returns `None` if the file system has no direct writes.
     pub fn open(path: &Path) -> Option<Self> {
-        let file = OpenOptions::new().write(true).custom_flags(OFlags::DIRECT.bits().cast_signed()).open(path).ok()?;
+        let file = open(OpenOptions::new().write(true), path)?;
         Some(Self { file, refused: AtomicBool::new(false) })
     }
 
@@ -58,13 +61,73 @@ impl DirectFile {
     }
 }
 
+fn open(options: &mut OpenOptions, path: &Path) -> Option<File> {
+    options.custom_flags(OFlags::DIRECT.bits().cast_signed()).open(path).ok()
+}
+
+/// Fills all buffers from `offset` on. `None`: the read is small, or it failed. The caller then reads through the page
+/// cache, and gets the error if there still is one.
+pub fn read(path: &Path, buffers: &mut [IoSliceMut<'_>], offset: u64) -> Option<()> {
+    let bytes: usize = buffers.iter().map(|buffer| buffer.len()).sum();
+    if bytes < READ_BYTES_MIN {
+        return None;
+    }
+    let file = open(OpenOptions::new().read(true), path)?;
+    let mut pages = Buffer::new(BUFFER_BYTES);
+    let (mut at, end) = (offset, offset + bytes as u64);
+    let (mut later, mut target): (_, &mut [u8]) = (buffers.iter_mut(), &mut []);
+    while at < end {
+        let skip = (at % PAGE_BYTES as u64) as usize;
+        let wanted = (skip + (end - at) as usize).min(BUFFER_BYTES);
+        // The last page of the file may be incomplete.
+        let read = file.read_at(&mut pages[..wanted.next_multiple_of(PAGE_BYTES)], at - skip as u64).ok()?;
+        let mut source = pages[..read].get(skip..wanted)?;
+        at += source.len() as u64;
+        while !source.is_empty() {
+            if target.is_empty() {
+                target = later.next()?;
+            }
+            let copied = source.read(target).ok()?;
+            target = &mut target[copied..];
+        }
+    }
+    Some(())
+}
+
 /// Copies the bytes of `slices` from `start` on, until `target` is full.
 fn copy(slices: &[IoSlice<'_>], start: usize, mut target: &mut [u8]) {
     for piece in part(slices, start..start + target.len()) {
         let (now, later) = target.split_at_mut(piece.len());
-        now.copy_from_slice(piece);
+        copy_for_disk(piece, now);
         target = later;
     }
+}
+
+/// Copies past the caches of the processor. Only the disk reads `target`, and has just done so: to fetch it into a cache
+/// before it is overwritten makes the copy three times slower.
+#[cfg(target_arch = "x86_64")]
+#[expect(unsafe_code, reason = "the standard library has no safe non-temporal store")]
+fn copy_for_disk(source: &[u8], target: &mut [u8]) {
+    use std::arch::x86_64::{_mm_loadu_si128, _mm_sfence, _mm_stream_si128};
+
+    let unaligned = target.as_ptr().align_offset(16).min(target.len());
+    let (head, aligned) = target.split_at_mut(unaligned);
+    head.copy_from_slice(&source[..unaligned]);
+    let ((to, tail), (from, last)) = (aligned.as_chunks_mut::<16>(), source[unaligned..].as_chunks::<16>());
+    tail.copy_from_slice(last);
+    // SAFETY: each load and store covers one array of 16 bytes, and those of `to` are aligned to their size. Every
+    // x86-64 processor has these instructions. The fence ends the stores before anything else can touch `target`.
+    unsafe {
+        for (to, from) in to.iter_mut().zip(from) {
+            _mm_stream_si128(to.as_mut_ptr().cast(), _mm_loadu_si128(from.as_ptr().cast()));
+        }
+        _mm_sfence();
+    }
+}
+
+#[cfg(not(target_arch = "x86_64"))]
+fn copy_for_disk(source: &[u8], target: &mut [u8]) {
+    target.copy_from_slice(source);
 }
 
 /// Returns the pieces of `slices` that contain the bytes of `range`.
@@ -80,12 +143,12 @@ pub fn part<'a>(slices: &'a [IoSlice<'_>], range: Range<usize>) -> impl Iterator
 
 #[cfg(test)]
 mod tests {
-    use std::io::IoSlice;
+    use std::io::{IoSlice, IoSliceMut};
     use std::path::Path;
 
     use proptest::prelude::*;
 
-    use super::{DirectFile, WRITE_BYTES_MIN, part};
+    use super::{BUFFER_BYTES, DirectFile, READ_BYTES_MIN, WRITE_BYTES_MIN, part, read};
     use crate::env::{FileSystem, OpenMode, RealDisk};
 
     fn pattern(bytes: usize, seed: usize) -> Vec<u8> {
@@ -127,6 +190,28 @@ mod tests {
         assert_eq!(written, 3996..3996 + WRITE_BYTES_MIN);
         let small = direct.write_pages(&[IoSlice::new(&frame[..5000])], 4096).expect("writes");
         assert!(small.is_empty());
+    }
+
+    #[test]
+    fn direct_reads_begin_and_end_anywhere() {
+        let directory = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).expect("directory");
+        let (path, whole) = (directory.path().join("extent"), pattern(2 * BUFFER_BYTES + 5000, 2));
+        std::fs::write(&path, &whole).expect("file");
+        if DirectFile::open(&path).is_none() {
+            println!("NOT TESTED: the file system has no direct reads");
+            return;
+        }
+        let direct = |start: usize, end: usize| {
+            let mut found = vec![0; end - start];
+            let mut buffers: Vec<IoSliceMut<'_>> = found.chunks_mut(65_540).map(IoSliceMut::new).collect();
+            read(&path, &mut buffers, start as u64).map(|()| found == whole[start..end])
+        };
+        for start in [0, 1, 4096, 4100] {
+            for end in [start + READ_BYTES_MIN, BUFFER_BYTES, start + BUFFER_BYTES + 1, whole.len()] {
+                assert_eq!(direct(start, end), Some(true), "{start}..{end}");
+            }
+        }
+        assert_eq!((direct(0, 5000), direct(0, whole.len() + 1)), (None, None), "small, and beyond the end");
     }
 
     #[test]

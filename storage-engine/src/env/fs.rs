@@ -45,6 +45,11 @@ pub trait DiskFile: Send + Sync {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
     /// Fills all buffers, one after the other, from `offset` on; `UnexpectedEof` if the file ends before.
     fn read_vectored_at(&self, buffers: &mut [IoSliceMut<'_>], offset: u64) -> io::Result<()>;
+    /// The same for bytes that will not be read again soon. Where possible, they come from the disk itself, and push
+    /// nothing out of the page cache.
+    fn read_once_at(&self, buffers: &mut [IoSliceMut<'_>], offset: u64) -> io::Result<()> {
+        self.read_vectored_at(buffers, offset)
+    }
     /// Extends the file to `bytes` in total, and reserves the space, which reads as zeros. Fails with `StorageFull` if
     /// there is none.
     fn allocate(&self, bytes: u64) -> io::Result<()>;
@@ -66,7 +71,7 @@ impl FileSystem for RealDisk {
         let file = OpenOptions::new().read(true).write(writable).create_new(mode == OpenMode::CreateNew).open(path)?;
         // Files that exist already are hardly written to.
         let direct = if mode == OpenMode::CreateNew { DirectFile::open(path) } else { None };
-        Ok(Arc::new(RealFile { file, direct }))
+        Ok(Arc::new(RealFile { file, direct, path: path.into() }))
     }
 
     fn list(&self, directory: &Path) -> io::Result<Vec<PathBuf>> {
@@ -104,6 +109,8 @@ struct RealFile {
     file: File,
     /// For large writes, if the file system allows it.
     direct: Option<DirectFile>,
+    /// Direct reads open the file again. That is cheap beside their size, and saves a handle for each open file.
+    path: PathBuf,
 }
 
 impl RealFile {
@@ -164,6 +171,13 @@ impl DiskFile for RealFile {
             IoSliceMut::advance_slices(&mut remaining, read);
         }
         Ok(())
+    }
+
+    fn read_once_at(&self, buffers: &mut [IoSliceMut<'_>], offset: u64) -> io::Result<()> {
+        match direct::read(&self.path, buffers, offset) {
+            Some(()) => Ok(()),
+            None => self.read_vectored_at(buffers, offset),
+        }
     }
 
     fn allocate(&self, bytes: u64) -> io::Result<()> {
