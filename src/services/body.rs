@@ -11,7 +11,7 @@ use onggi_cluster::BlobWriter;
 use onggi_cluster::metadata::object::checksum::ChecksumHasher;
 use onggi_cluster::metadata::object::command::NewContent;
 use onggi_cluster::metadata::object::{Checksum, ChecksumAlgorithm, ChecksumType};
-use onggi_storage_engine::md5::{self, Md5State};
+use onggi_storage_engine::md5::Md5Stream;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
@@ -58,11 +58,11 @@ impl ChecksumClaim {
 }
 
 // Hashes a body while it streams in.
-// Owns: which thread hashes. A small body is hashed in place, a large one in batches on a blocking thread, so that MD5
-// (the slowest part of a PUT) overlaps with receiving and with writing to disk. No thread waits for a slow client.
+// Owns: which thread hashes. A small body is hashed in place, a large one in batches on a blocking thread, so that
+// hashing overlaps with receiving and with writing to disk. No thread waits for a slow client.
 // Invariant: at most one batch is being hashed, one waits and one is being filled, so memory is bounded.
 
-/// MD5 needs about 0.7 ms for a batch, several times the cost of handing it to another thread.
+/// SHA-256 needs about 0.3 ms for a batch, several times the cost of handing it to another thread.
 const BATCH_BYTES: usize = 512 * 1024;
 
 /// One batch waits while another is hashed, so that the hashing thread can continue with it. If batches were handed
@@ -84,6 +84,12 @@ pub trait RunningHash: Send + 'static {
 
     fn update_all(&mut self, pieces: &[Bytes]) {
         pieces.iter().for_each(|piece| self.update(piece));
+    }
+}
+
+impl RunningHash for ChecksumHasher {
+    fn update(&mut self, piece: &[u8]) {
+        Self::update(self, piece);
     }
 }
 
@@ -193,44 +199,52 @@ impl Drop for CloseOnPanic<'_> {
 }
 
 /// Hashes of an object: MD5 and one of Amazon's checksums.
-pub struct ObjectHash {
-    md5: Md5State,
-    /// `None` if the checksum is MD5 itself.
-    checksum: Option<ChecksumHasher>,
+struct ObjectHash {
+    md5: Md5Stream,
+    checksum: RunningChecksum,
 }
 
-impl RunningHash for ObjectHash {
-    fn update(&mut self, piece: &[u8]) {
-        self.md5.update(piece);
-        if let Some(checksum) = &mut self.checksum {
-            checksum.update(piece);
-        }
-    }
-
-    fn update_all(&mut self, pieces: &[Bytes]) {
-        if let Some(checksum) = &mut self.checksum {
-            pieces.iter().for_each(|piece| checksum.update(piece));
-        }
-        md5::update(&mut self.md5, pieces);
-    }
+enum RunningChecksum {
+    /// The checksum is the MD5 itself.
+    Md5,
+    /// Fast enough for the task of the connection, where the bytes are still in the cache of the processor.
+    InPlace(ChecksumHasher),
+    Apart(BodyHash<ChecksumHasher>),
 }
 
 impl ObjectHash {
-    pub fn new(algorithm: ChecksumAlgorithm) -> Self {
-        let checksum = (algorithm != ChecksumAlgorithm::Md5).then(|| ChecksumHasher::new(algorithm));
-        Self { md5: Md5State::default(), checksum }
+    fn new(algorithm: ChecksumAlgorithm) -> Self {
+        use ChecksumAlgorithm::{Crc32, Crc32c, Crc64Nvme, Md5, Sha1, Sha256, Sha512, XxHash3, XxHash64, XxHash128};
+        let checksum = match algorithm {
+            Md5 => RunningChecksum::Md5,
+            Crc32 | Crc32c | Crc64Nvme | XxHash64 | XxHash3 | XxHash128 => {
+                RunningChecksum::InPlace(ChecksumHasher::new(algorithm))
+            }
+            Sha1 | Sha256 | Sha512 => RunningChecksum::Apart(BodyHash::new(ChecksumHasher::new(algorithm))),
+        };
+        Self { md5: Md5Stream::default(), checksum }
     }
 
-    pub fn finish(self) -> Digests {
-        let md5 = self.md5.finish();
+    async fn update(&mut self, piece: Bytes) -> Result<()> {
+        match &mut self.checksum {
+            RunningChecksum::Md5 => {}
+            RunningChecksum::InPlace(checksum) => checksum.update(&piece),
+            RunningChecksum::Apart(checksum) => checksum.update(piece.clone()).await?,
+        }
+        self.md5.update(piece).await.map_err(|_| Error::Hashing)
+    }
+
+    async fn finish(self) -> Result<Digests> {
+        let md5 = self.md5.finish().await.map_err(|_| Error::Hashing)?;
         let checksum = match self.checksum {
-            Some(checksum) => checksum.finish(),
-            None => {
+            RunningChecksum::Md5 => {
                 let (algorithm, kind) = (ChecksumAlgorithm::Md5, ChecksumType::FullObject);
                 Checksum { algorithm, kind, value: md5.to_vec() }
             }
+            RunningChecksum::InPlace(checksum) => checksum.finish(),
+            RunningChecksum::Apart(checksum) => checksum.finish().await?.finish(),
         };
-        Digests { md5, checksum }
+        Ok(Digests { md5, checksum })
     }
 }
 
@@ -254,7 +268,7 @@ pub(crate) async fn take(
     bound: Option<ChecksumAlgorithm>,
 ) -> Result<TakenBody> {
     let algorithm = body.claims.checksum.algorithm().or(bound).unwrap_or(CHECKSUM_DEFAULT);
-    let mut hash = BodyHash::new(ObjectHash::new(algorithm));
+    let mut hash = ObjectHash::new(algorithm);
     let mut received = 0;
     let mut trailer = None;
     while let Some(piece) = body.pieces.next().await {
@@ -272,7 +286,7 @@ pub(crate) async fn take(
     }
     // The last batch is hashed while the disk syncs.
     let (digests, content) = futures::join!(hash.finish(), writer.finish());
-    let digests = digests?.finish();
+    let digests = digests?;
     verify(&body.claims, trailer.as_ref(), &digests)?;
     Ok(TakenBody { content: content?, md5: digests.md5, checksum: digests.checksum })
 }
@@ -301,7 +315,7 @@ mod tests {
     use onggi_cluster::metadata::object::ChecksumAlgorithm;
     use onggi_cluster::metadata::object::checksum::ChecksumHasher;
 
-    use crate::services::body::{BATCH_BYTES, BodyHash, IN_PLACE_BYTES_MAX, ObjectHash};
+    use crate::services::body::{BATCH_BYTES, IN_PLACE_BYTES_MAX, ObjectHash};
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn batches_hash_like_one_piece() {
@@ -312,15 +326,15 @@ mod tests {
             hasher.update(&whole);
             hasher.finish()
         };
-        let algorithms = [ChecksumAlgorithm::Sha256, ChecksumAlgorithm::Md5];
+        let algorithms = [ChecksumAlgorithm::Sha256, ChecksumAlgorithm::Md5, ChecksumAlgorithm::Crc64Nvme];
         for (piece_bytes, algorithm) in
             [1000, IN_PLACE_BYTES_MAX, BATCH_BYTES, whole.len()].into_iter().zip(algorithms.into_iter().cycle())
         {
-            let mut hash = BodyHash::new(ObjectHash::new(algorithm));
+            let mut hash = ObjectHash::new(algorithm);
             for piece in whole.chunks(piece_bytes) {
                 hash.update(Bytes::copy_from_slice(piece)).await.unwrap();
             }
-            let digests = hash.finish().await.unwrap().finish();
+            let digests = hash.finish().await.unwrap();
             assert_eq!(hex::encode(digests.md5), expected);
             assert_eq!(digests.checksum, of_whole(algorithm));
         }

@@ -1,22 +1,32 @@
 //! MD5 of several bodies at once. One MD5 cannot use more than a part of a core, because each block depends on the one
 //! before. AVX2 computes eight of them in the time of one and a half, so bodies that arrive together are hashed together.
 //! Owns: which thread hashes, and the code for AVX2. Without it, and for a body that arrives alone, `md5-simd` does it.
-//! Invariant: a thread hashes others' pieces only while it has pieces of its own, so it never works for others for good.
+//! Invariant: a body is with one thread at a time, and holds at most `BATCHES_MAX` batches and one that is being filled.
 
-use std::sync::LazyLock;
-use std::sync::mpsc::{Sender, channel};
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use md5_simd::hazmat::compress_blocks;
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex};
+use tokio::sync::Semaphore;
+
+use crate::error::{Error, ErrorKind, Result};
 
 const BLOCK_BYTES: usize = 64;
 
 /// Bodies that are hashed at once: an AVX2 register has eight numbers of 32 bits.
 const LANES: usize = 8;
 
-/// With less, waking another thread takes longer than hashing.
-const SHARED_BYTES_MIN: usize = 128 << 10;
+/// Up to this size, hashing takes less time than waking another thread and being woken by it.
+const IN_PLACE_BYTES_MAX: usize = 128 << 10;
+
+/// Batches have one size, so that those of several bodies end together.
+const BATCH_BYTES: usize = 512 << 10;
+
+/// One batch waits while another is hashed, so that the thread finds every body ready again.
+const BATCHES_MAX: u32 = 2;
 
 fn compress(state: &mut [u32; 4], blocks: &[[u8; BLOCK_BYTES]]) {
     compress_blocks(state, blocks.as_flattened());
@@ -24,7 +34,7 @@ fn compress(state: &mut [u32; 4], blocks: &[[u8; BLOCK_BYTES]]) {
 
 /// MD5 of the bytes so far.
 #[derive(Clone, Copy)]
-pub struct Md5State {
+struct Md5State {
     state: [u32; 4],
     /// The first `bytes % 64` bytes are waiting for the rest of their block.
     partial: [u8; BLOCK_BYTES],
@@ -39,14 +49,14 @@ impl Default for Md5State {
 }
 
 impl Md5State {
-    pub fn update(&mut self, input: &[u8]) {
+    fn update(&mut self, input: &[u8]) {
         let (blocks, rest) = self.complete_partial(input).as_chunks();
         compress(&mut self.state, blocks);
         self.bytes += (blocks.len() * BLOCK_BYTES) as u64;
         self.keep(rest);
     }
 
-    pub fn finish(mut self) -> [u8; 16] {
+    fn finish(mut self) -> [u8; 16] {
         let bits = self.bytes.wrapping_mul(8);
         let used = self.partial_bytes();
         let zeros = if used < 56 { 55 - used } else { 119 - used };
@@ -85,94 +95,172 @@ impl Md5State {
     }
 }
 
-/// Adds `pieces` to an MD5. Blocks, and may hash the pieces of other callers together with these.
-pub fn update(md5: &mut Md5State, pieces: &[Bytes]) {
-    let bytes: usize = pieces.iter().map(Bytes::len).sum();
-    if bytes < SHARED_BYTES_MIN || !lanes::are_available() {
-        return pieces.iter().for_each(|piece| md5.update(piece));
-    }
-    *md5 = HASHERS.update(Job::new(*md5, pieces.to_vec()));
+/// The MD5 of a body that is arriving. Other threads compute it, and none of them waits for a slow client.
+pub struct Md5Stream {
+    hashers: Arc<Hashers>,
+    body: Arc<Body>,
+    batch: Vec<Bytes>,
+    batch_bytes: usize,
+    bytes: u64,
 }
 
-static HASHERS: LazyLock<Hashers> = LazyLock::new(|| {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    // The other cores serve connections and disks.
-    Hashers { threads_max: (cores / 2).max(1), queue: Mutex::default() }
-});
+struct Body {
+    work: Mutex<Work>,
+    /// Permits for batches that wait or are being hashed. Closed if a thread panicked.
+    room: Semaphore,
+}
 
+#[derive(Default)]
+struct Work {
+    md5: Md5State,
+    /// The first one may be with a thread. The body is there, or in the queue, unless this is empty.
+    batches: VecDeque<Vec<Bytes>>,
+}
+
+impl Default for Md5Stream {
+    fn default() -> Self {
+        static HASHERS: LazyLock<Arc<Hashers>> = LazyLock::new(|| {
+            let cores = std::thread::available_parallelism().map_or(1, usize::from);
+            // Lanes only fill if bodies wait for a thread. The other cores serve connections and disks.
+            Hashers::start(if lanes::are_available() { cores.div_ceil(2) } else { cores })
+        });
+        Self::with(HASHERS.clone())
+    }
+}
+
+impl Md5Stream {
+    fn with(hashers: Arc<Hashers>) -> Self {
+        let body = Arc::new(Body { work: Mutex::default(), room: Semaphore::new(BATCHES_MAX as usize) });
+        Self { hashers, body, batch: Vec::new(), batch_bytes: 0, bytes: 0 }
+    }
+
+    /// Waits only while a batch is full and the ones before it are not hashed yet.
+    pub async fn update(&mut self, mut piece: Bytes) -> Result<()> {
+        self.bytes += piece.len() as u64;
+        while !piece.is_empty() {
+            let part = piece.split_to(piece.len().min(BATCH_BYTES - self.batch_bytes));
+            self.batch_bytes += part.len();
+            self.batch.push(part);
+            if self.batch_bytes == BATCH_BYTES {
+                self.hand_over().await?;
+            }
+        }
+        Ok(())
+    }
+
+    pub async fn finish(mut self) -> Result<[u8; 16]> {
+        if self.bytes > IN_PLACE_BYTES_MAX as u64 && self.batch_bytes > 0 {
+            self.hand_over().await?;
+        }
+        let _all_hashed = self.body.room.acquire_many(BATCHES_MAX).await.map_err(|_closed| failed())?;
+        let mut md5 = self.body.work.lock().md5;
+        self.batch.iter().for_each(|piece| md5.update(piece));
+        Ok(md5.finish())
+    }
+
+    async fn hand_over(&mut self) -> Result<()> {
+        // The thread returns the permit when it has hashed the batch.
+        self.body.room.acquire().await.map_err(|_closed| failed())?.forget();
+        self.batch_bytes = 0;
+        let is_first = {
+            let batches = &mut self.body.work.lock().batches;
+            batches.push_back(std::mem::take(&mut self.batch));
+            batches.len() == 1
+        };
+        if is_first {
+            self.hashers.add(self.body.clone())?;
+        }
+        Ok(())
+    }
+}
+
+fn failed() -> Error {
+    Error::new(ErrorKind::Internal, "no thread computes the MD5 of the body")
+}
+
+/// The threads that hash. They live as long as the process.
+#[derive(Default)]
 struct Hashers {
-    threads_max: usize,
     queue: Mutex<Queue>,
+    filled: Condvar,
 }
 
 #[derive(Default)]
 struct Queue {
-    /// Threads that are hashing.
+    /// Bodies with a batch that no thread has taken. Each body that is arriving is here once at most.
+    ready: VecDeque<Arc<Body>>,
     threads: usize,
-    /// Each has a caller that waits. There is one for each body at most.
-    waiting: Vec<(Job, Sender<Turn>)>,
-}
-
-/// The answer that a caller waits for.
-enum Turn {
-    Hashed(Md5State),
-    /// The thread that was hashing has ended. The caller takes its place.
-    Yours(Job),
+    idle: usize,
 }
 
 impl Hashers {
-    fn update(&self, job: Job) -> Md5State {
-        let job = {
-            let mut queue = self.queue.lock();
-            if queue.threads < self.threads_max {
-                queue.threads += 1;
-                job
-            } else {
-                let (sender, turn) = channel();
-                queue.waiting.push((job, sender));
-                drop(queue);
-                match turn.recv() {
-                    Ok(Turn::Hashed(md5)) => return md5,
-                    Ok(Turn::Yours(job)) => job,
-                    Err(_gone) => panic!("the thread that hashed this body panicked"),
-                }
-            }
+    fn start(threads: usize) -> Arc<Self> {
+        let hashers = Arc::new(Self::default());
+        let spawn = |_: &usize| {
+            let hashers = hashers.clone();
+            std::thread::Builder::new().name("md5".into()).spawn(move || hashers.run()).is_ok()
         };
-        self.hash_with_others(job)
+        let started = (0..threads).filter(spawn).count();
+        hashers.queue.lock().threads = started;
+        hashers
     }
 
-    fn hash_with_others(&self, job: Job) -> Md5State {
-        let _place = Place(self);
-        let others: Vec<_> = {
-            let waiting = &mut self.queue.lock().waiting;
-            let count = waiting.len().min(LANES - 1);
-            waiting.drain(..count).collect()
-        };
-        let (other_jobs, callers): (Vec<_>, Vec<_>) = others.into_iter().unzip();
-        let mut jobs = vec![job];
-        jobs.extend(other_jobs);
-        hash(&mut jobs);
-        for (job, caller) in jobs[1..].iter().zip(callers) {
-            // The caller only goes away with its thread.
-            let _ = caller.send(Turn::Hashed(job.md5));
+    fn add(&self, body: Arc<Body>) -> Result<()> {
+        let mut queue = self.queue.lock();
+        if queue.threads == 0 {
+            return Err(failed());
         }
-        jobs[0].md5
+        queue.ready.push_back(body);
+        self.filled.notify_one();
+        Ok(())
+    }
+
+    fn run(&self) {
+        let mut bodies = Vec::new();
+        loop {
+            bodies = self.exchange(bodies);
+            let mut jobs: Vec<Job> = bodies.iter().map(|body| body.begin_batch()).collect();
+            if catch_unwind(AssertUnwindSafe(|| hash(&mut jobs))).is_err() {
+                bodies.drain(..).for_each(|body| body.room.close());
+            }
+            let mut jobs = jobs.into_iter();
+            bodies.retain(|body| jobs.next().is_some_and(|job| body.end_batch(job)));
+        }
+    }
+
+    /// Puts these bodies at the end of the queue, and waits for the next ones. Idle threads get their share, because a
+    /// body is hashed faster alone.
+    fn exchange(&self, unfinished: Vec<Arc<Body>>) -> Vec<Arc<Body>> {
+        let mut queue = self.queue.lock();
+        queue.ready.extend(unfinished);
+        while queue.ready.is_empty() {
+            queue.idle += 1;
+            self.filled.wait(&mut queue);
+            queue.idle -= 1;
+        }
+        let share = queue.ready.len().div_ceil(1 + queue.idle).min(LANES);
+        if share < queue.ready.len() {
+            self.filled.notify_one();
+        }
+        queue.ready.drain(..share).collect()
     }
 }
 
-/// The place of a thread that hashes. It goes to a caller that waits, also after a panic.
-struct Place<'a>(&'a Hashers);
+impl Body {
+    fn begin_batch(&self) -> Job {
+        let mut work = self.work.lock();
+        Job::new(work.md5, work.batches.front_mut().map(std::mem::take).unwrap_or_default())
+    }
 
-impl Drop for Place<'_> {
-    fn drop(&mut self) {
-        let mut queue = self.0.queue.lock();
-        while !queue.waiting.is_empty() {
-            let (job, caller) = queue.waiting.remove(0);
-            if caller.send(Turn::Yours(job)).is_ok() {
-                return;
-            }
-        }
-        queue.threads -= 1;
+    /// Returns whether another batch waits.
+    fn end_batch(&self, job: Job) -> bool {
+        let mut work = self.work.lock();
+        work.md5 = job.md5;
+        work.batches.pop_front();
+        let has_more = !work.batches.is_empty();
+        drop(work);
+        self.room.add_permits(1);
+        has_more
     }
 }
 
@@ -425,10 +513,9 @@ mod lanes {
 mod tests {
     use bytes::Bytes;
     use md5::{Digest, Md5};
-    use parking_lot::Mutex;
     use proptest::prelude::*;
 
-    use super::{Hashers, Job, LANES, Md5State, SHARED_BYTES_MIN, hash};
+    use super::{BATCH_BYTES, Hashers, IN_PLACE_BYTES_MAX, Job, LANES, Md5State, Md5Stream, hash};
 
     fn bytes(count: usize, seed: u64) -> Bytes {
         let mut number = seed;
@@ -478,21 +565,23 @@ mod tests {
         }
     }
 
-    #[test]
-    fn more_callers_than_threads_all_get_their_own_result() {
-        let hashers = Hashers { threads_max: 2, queue: Mutex::default() };
-        std::thread::scope(|scope| {
-            for caller in 0..24 {
-                let hashers = &hashers;
-                scope.spawn(move || {
-                    let pieces: Vec<Bytes> =
-                        (0..4).map(|at| bytes(SHARED_BYTES_MIN + caller as usize, caller * 10 + at)).collect();
-                    let add = |md5, piece: &Bytes| hashers.update(Job::new(md5, vec![piece.clone()]));
-                    assert_eq!(pieces.iter().fold(Md5State::default(), add).finish(), expected(&pieces));
-                });
-            }
-        });
-        let queue = hashers.queue.lock();
-        assert!(queue.threads == 0 && queue.waiting.is_empty());
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn more_bodies_than_lanes_all_get_their_own_result() {
+        let hashers = Hashers::start(2);
+        let sizes = [0, 1, IN_PLACE_BYTES_MAX, IN_PLACE_BYTES_MAX + 1, BATCH_BYTES, 4 * BATCH_BYTES + 17];
+        let mut bodies = tokio::task::JoinSet::new();
+        for (number, size) in sizes.into_iter().cycle().take(48).enumerate() {
+            let (mut md5, body) = (Md5Stream::with(hashers.clone()), bytes(size, number as u64));
+            bodies.spawn(async move {
+                for piece in body.chunks(1000 + number * 30_011) {
+                    md5.update(body.slice_ref(piece)).await.expect("hashes");
+                }
+                // Some clients go away in the middle.
+                if number % 7 != 5 {
+                    assert_eq!(md5.finish().await.expect("hashes"), expected(&[body]), "body {number}");
+                }
+            });
+        }
+        bodies.join_all().await;
     }
 }
