@@ -1,5 +1,5 @@
 //! Activity: when a connection last transferred bytes of a request or response, and how many requests are in progress.
-//! Owns: the rule by which an idle, slow or stalled connection is closed.
+//! Owns: the rule by which an idle, slow or stalled connection is closed, and how much of a response may wait for it.
 
 use std::io;
 use std::pin::Pin;
@@ -8,6 +8,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use bytes::Bytes;
+use hyper::body::{Body, Frame, SizeHint};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
@@ -46,6 +48,10 @@ pub struct Activity {
     /// Whether the client does not accept what there is to send.
     is_blocked: AtomicBool,
     refused_a_body: AtomicBool,
+    /// HTTP/1 only: bytes of a response that hyper has taken since its buffer was last empty.
+    buffered: AtomicUsize,
+    /// Whether the response waits until that buffer is empty.
+    awaits_flush: AtomicBool,
 }
 
 impl Activity {
@@ -59,6 +65,8 @@ impl Activity {
             reading: AtomicUsize::new(0),
             is_blocked: AtomicBool::new(false),
             refused_a_body: AtomicBool::new(false),
+            buffered: AtomicUsize::new(0),
+            awaits_flush: AtomicBool::new(false),
         })
     }
 
@@ -239,6 +247,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for ActiveStream<S> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        // hyper flushes when it has written its buffer. With HTTP/1, it polls the body in the same task.
+        self.activity.buffered.store(0, Ordering::Relaxed);
+        if self.activity.awaits_flush.swap(false, Ordering::Relaxed) {
+            cx.waker().wake_by_ref();
+        }
         Pin::new(&mut self.inner).poll_flush(cx)
     }
 
@@ -251,6 +264,49 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for ActiveStream<S> {
             }
         }
         this.linger.get_or_insert_with(Linger::begin).poll(&mut this.inner, cx).map(Ok)
+    }
+}
+
+/// Bytes of a response from which on hyper gets no more until it has written them.
+const BUFFERED_BYTES_MAX: usize = 32 * 1024;
+
+/// A response body that is not read further while its client is behind.
+pub struct PacedBody<B> {
+    inner: B,
+    /// `None` for HTTP/2, where each stream has a limit of its own.
+    connection: Option<Arc<Activity>>,
+}
+
+impl<B> PacedBody<B> {
+    pub fn new(inner: B, connection: Option<Arc<Activity>>) -> Self {
+        Self { inner, connection }
+    }
+}
+
+impl<B: Body<Data = Bytes> + Unpin> Body for PacedBody<B> {
+    type Data = Bytes;
+    type Error = B::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
+        let this = &mut *self;
+        let Some(connection) = &this.connection else { return Pin::new(&mut this.inner).poll_frame(cx) };
+        if connection.buffered.load(Ordering::Relaxed) >= BUFFERED_BYTES_MAX {
+            connection.awaits_flush.store(true, Ordering::Relaxed);
+            return Poll::Pending;
+        }
+        let frame = ready!(Pin::new(&mut this.inner).poll_frame(cx));
+        if let Some(Ok(frame)) = &frame {
+            connection.buffered.fetch_add(frame.data_ref().map_or(0, Bytes::len), Ordering::Relaxed);
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.inner.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.inner.size_hint()
     }
 }
 
@@ -317,13 +373,23 @@ impl Frames {
 
 #[cfg(test)]
 mod tests {
+    use std::convert::Infallible;
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
     use std::time::Duration;
 
+    use bytes::Bytes;
+    use http_body_util::StreamBody;
+    use hyper::body::Frame;
+    use hyper::service::service_fn;
+    use hyper_util::rt::TokioIo;
     use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
     use tokio::time::{advance, timeout};
 
     use crate::admission::Connection;
-    use crate::gateway::activity::{ActiveStream, Activity, Bounds, DATA, Frames, HEADERS, STOP_GRACE, STOP_STALL};
+    use crate::gateway::activity::{
+        ActiveStream, Activity, BUFFERED_BYTES_MAX, Bounds, DATA, Frames, HEADERS, PacedBody, STOP_GRACE, STOP_STALL,
+    };
 
     fn bounds(idle: u64, stall: u64) -> Bounds {
         Bounds { headers: Duration::from_secs(10), idle: Duration::from_secs(idle), stall: Duration::from_secs(stall) }
@@ -415,6 +481,30 @@ mod tests {
         assert!(activity.expired(bounds, false));
         drop(request);
         assert!(!activity.expired(bounds, false));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_response_is_not_read_ahead_of_a_slow_client() {
+        let (activity, taken) = (Activity::new(), Arc::new(AtomicUsize::new(0)));
+        let (mut client, server) = duplex(1024);
+        let server = TokioIo::new(ActiveStream::new(server, false, activity.clone()));
+        let counter = taken.clone();
+        let respond = service_fn(move |_request| {
+            let counter = counter.clone();
+            let pieces = futures::stream::iter((0..20).map(move |_| {
+                counter.fetch_add(1, Ordering::Relaxed);
+                Ok::<_, Infallible>(Frame::data(Bytes::from(vec![b'#'; BUFFERED_BYTES_MAX])))
+            }));
+            let body = PacedBody::new(StreamBody::new(pieces), Some(activity.clone()));
+            async { Ok::<_, Infallible>(http::Response::new(body)) }
+        });
+        tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(server, respond));
+        client.write_all(b"GET / HTTP/1.1\r\nconnection: close\r\n\r\n").await.unwrap();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(taken.load(Ordering::Relaxed), 1);
+        let mut response = String::new();
+        timeout(Duration::from_secs(1), client.read_to_string(&mut response)).await.unwrap().unwrap();
+        assert_eq!(response.matches('#').count(), 20 * BUFFERED_BYTES_MAX);
     }
 
     fn frame(kind: u8, payload: &[u8]) -> Vec<u8> {

@@ -21,15 +21,15 @@ use tokio::net::TcpStream;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::gateway::activity::{ActiveStream, Activity, Bounds, RequestGuard};
+use crate::gateway::activity::{ActiveStream, Activity, Bounds, PacedBody, RequestGuard};
 use crate::gateway::proxies::{Client, Proxies, read_proxy_header};
 use crate::gateway::tls::Handshake;
 
 /// Concurrent HTTP/2 streams per connection: more than any SDK opens, few enough to bound the memory.
 const STREAMS_MAX: u32 = 128;
-/// Buffer limit of hyper for each direction of an HTTP/1 connection: bytes read but not yet consumed, and response data
-/// that the client has not read. The default is 408 KiB, which a thousand slow readers would fill.
-const BUFFER_BYTES_MAX: usize = 32 * 1024;
+/// Buffer limit of hyper for an HTTP/1 connection. Reads grow to this size while a client fills them, which saves system
+/// calls and ACKs. Responses have a lower limit (`PacedBody`), because a thousand slow readers would fill this one.
+const BUFFER_BYTES_MAX: usize = 128 * 1024;
 /// Send buffer limit per HTTP/2 stream, in addition to the piece that is being sent. With hyper's default of 400 KiB, a
 /// client that reads nothing would take 50 MiB for its streams.
 const STREAM_BUFFER_BYTES_MAX: usize = 64 * 1024;
@@ -40,7 +40,7 @@ pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The service behind a listener.
 pub trait Service: Clone + Send + Sync + 'static {
-    type Body: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static;
+    type Body: Body<Data = Bytes, Error: Into<BoxError>> + Unpin + Send + 'static;
 
     /// The guard is held until the last byte of the response.
     fn call(
@@ -124,7 +124,7 @@ async fn serve_http<S: Service, I: AsyncRead + AsyncWrite + Send + Unpin + 'stat
             if has_body && !response.status().is_success() {
                 activity.refused_a_body();
             }
-            Ok::<_, Infallible>(response)
+            Ok::<_, Infallible>(response.map(|body| PacedBody::new(body, (!http2).then_some(activity))))
         })
     });
     if http2 {
