@@ -232,15 +232,15 @@ impl Cluster {
         others.filter(|record| record.state != NodeState::Removed).any(|record| self.inner.peers.is_up(record.node))
     }
 
-    /// Tries to transfer leadership of the groups that this node leads to voters that are up and have the whole log,
-    /// within `limit`. Call it before stopping a node: a group whose leader disappears has to wait for an election.
+    /// Tries to transfer leadership of the groups that this node leads to the voters that are up and have the most of
+    /// the log, within `limit`. Call it before stopping a node: a group whose leader disappears has to wait for an
+    /// election.
     pub async fn hand_over(&self, limit: Duration) {
         let led = self.inner.groups.all().into_iter().filter(|group| group.is_leader());
         let handed_over = led.filter_map(|group| {
-            let is_able = |voter: &NodeId| {
-                *voter != self.inner.node && self.is_up(*voter) && group.entries_behind(*voter) == Some(0)
-            };
-            let successor = group.voters().into_iter().find(is_able)?;
+            let others = group.voters().into_iter().filter(|voter| *voter != self.inner.node && self.is_up(*voter));
+            // Under load every voter lacks the last entries. It gets them, since the leader takes no new ones.
+            let (_, successor) = others.filter_map(|voter| Some((group.entries_behind(voter)?, voter))).min()?;
             Some(async move { group.transfer_leader(successor, limit).await })
         });
         for error in join_all(handed_over).await.into_iter().filter_map(Result::err) {
