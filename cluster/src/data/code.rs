@@ -10,7 +10,7 @@ use bytes::Bytes;
 pub const PARITY: usize = 2;
 /// The low byte of the polynomial.
 const POLYNOMIAL: u8 = 0x1D;
-/// So much of each shard is restored at a time, which stays in the first cache of the processor.
+/// So much of each shard is computed at a time, which stays in the first cache of the processor.
 const BLOCK_BYTES: usize = 2048;
 
 /// The code of new large bodies, as the operator sets it.
@@ -67,18 +67,35 @@ pub fn encode(payload: &[Bytes], data: u8) -> Vec<Vec<Bytes>> {
         }
         shards.push(shard);
     }
-    let (mut sum, mut weighted) = (vec![0; size], vec![0; size]);
-    for shard in shards.iter().rev() {
-        double(&mut weighted);
-        let mut at = 0;
-        for piece in shard {
-            add(&mut sum[at..at + piece.len()], piece);
-            add(&mut weighted[at..at + piece.len()], piece);
-            at += piece.len();
+    let parity = parity(&shards, size);
+    shards.extend(parity.map(|shard| vec![shard.into()]));
+    shards
+}
+
+/// Computes both parity shards block by block, so that each byte comes from memory once.
+fn parity(shards: &[Vec<Bytes>], size: usize) -> [Vec<u8>; PARITY] {
+    let mut parity = [Vec::with_capacity(size), Vec::with_capacity(size)];
+    let mut unread: Vec<(&[u8], _)> = shards.iter().rev().map(|shard| (&[][..], shard.iter())).collect();
+    for start in (0..size).step_by(BLOCK_BYTES) {
+        let end = size.min(start + BLOCK_BYTES);
+        parity.iter_mut().for_each(|shard| shard.resize(end, 0));
+        let [sum, weighted] = &mut parity;
+        for (piece, later) in &mut unread {
+            double(&mut weighted[start..]);
+            let mut at = start;
+            while at < end {
+                if piece.is_empty() {
+                    let Some(next) = later.next() else { break };
+                    *piece = next;
+                }
+                let (now, rest) = piece.split_at(piece.len().min(end - at));
+                add(&mut sum[at..], now);
+                add(&mut weighted[at..], now);
+                (at, *piece) = (at + now.len(), rest);
+            }
         }
     }
-    shards.extend([vec![sum.into()], vec![weighted.into()]]);
-    shards
+    parity
 }
 
 /// Returns the same columns of the shard `wanted` as `shards` have, each with its number. `None`: there are too few.
