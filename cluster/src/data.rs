@@ -43,8 +43,10 @@ mod test_replica;
 use std::ops::Range;
 use std::sync::Arc;
 
-use encryption::Encryption;
+use bytes::Bytes;
+use encryption::{Encryption, Opener, stored_bytes};
 use futures::StreamExt;
+use futures::future::ready;
 use onggi_storage_engine::env::Environment;
 use open_blobs::OpenBlobs;
 use reader::ReadBudget;
@@ -70,7 +72,7 @@ pub use reader::ContentStream;
 pub use repair::RepairOptions;
 pub use repair::RepairRate;
 pub use replica_map::{ReplicaMap, ReplicaMapWatch, ReplicaSet};
-pub use rooms::{Room, Rooms};
+pub use rooms::{Incoming, Room, Rooms};
 pub use seats::TakeSeat;
 pub use sweep::{SweepOptions, SweepStatus};
 pub use volume_sizes::VolumeSizes;
@@ -193,18 +195,22 @@ impl DataClient {
 
     /// Like `read`, for content that was written with this key.
     pub fn read_with(&self, key: Option<&DataKey>, content: &Content, bytes: u64, range: Range<u64>) -> ContentStream {
-        let mut offset = range.start;
-        let sealed = reader::read(&self.inner.replicas, &self.inner.budget, content, bytes, range);
-        let Some(blob) = content_blob(content).filter(BlobId::is_encrypted) else { return sealed };
-        let Some(mut cipher) = key.map(|key| key.cipher(blob)) else {
+        let DataClientParts { replicas, budget, .. } = &*self.inner;
+        let is_valid = !range.is_empty() && range.end <= bytes;
+        let Some(blob) = content_blob(content).filter(|blob| blob.is_encrypted() && is_valid) else {
+            return reader::read(replicas, budget, content, bytes, range);
+        };
+        let Some(mut opener) = key.map(|key| Opener::new(key, blob, bytes, range)) else {
             return reader::failed(ErrorKind::Internal, "this node has no key for encrypted data".to_owned());
         };
-        Box::pin(sealed.map(move |piece| {
-            let piece = piece?;
-            let at = offset;
-            offset += piece.len() as u64;
-            Ok(cipher.apply(at, piece))
-        }))
+        let stored = reader::read(replicas, budget, content, stored_bytes(blob, bytes), opener.stored_range());
+        let mut has_failed = false;
+        let plain = stored.scan((), move |(), piece| {
+            let plain = (!has_failed).then(|| opener.open(piece?));
+            has_failed = !matches!(plain, Some(Ok(_)));
+            ready(plain)
+        });
+        Box::pin(plain.filter(|piece| ready(!piece.as_ref().is_ok_and(Bytes::is_empty))))
     }
 }
 

@@ -10,6 +10,7 @@ use onggi_storage_engine::env::Clock;
 use parking_lot::Mutex;
 
 use crate::data::code::shard_bytes;
+use crate::data::encryption::stored_bytes;
 use crate::data::passes::PassSchedule;
 use crate::data::repair::RepairQueue;
 use crate::error::{Error, ErrorKind, Result};
@@ -73,7 +74,7 @@ impl BlobChanges {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlobLayout {
     pub blob: BlobId,
-    /// Size of the whole blob; at least 1.
+    /// Size of the whole blob as it is stored; at least 1.
     pub bytes: u64,
     pub chunk_bytes: u32,
 }
@@ -82,6 +83,11 @@ pub struct BlobLayout {
 pub type StoredChunk = (u32, u32);
 
 impl BlobLayout {
+    /// Returns the layout of a body whose record names this size. An encrypted one is stored with its tags.
+    pub fn of_body(blob: BlobId, bytes: u64, chunk_bytes: u32) -> Self {
+        Self { blob, bytes: stored_bytes(blob, bytes), chunk_bytes }
+    }
+
     /// Checks a layout from a record or a message, and refuses what could not have been written.
     pub fn check(self) -> Result<Self> {
         let chunks = self.bytes.div_ceil(u64::from(self.chunk_bytes.max(1)));

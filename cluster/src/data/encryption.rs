@@ -1,26 +1,47 @@
-//! Encryption of bodies: AES-256 in counter mode, with a key of its own for each blob, which is derived from the cluster's
-//! master key or the client's key, and the blob's id (docs/s3/encryption.md).
-//! Does not own: which bodies are encrypted (the caller, `EncryptionOptions`), authenticity: checksums find accidents, not
-//! forgeries.
-//! Invariant: the key of a blob is used for one body only, because no other body ever gets the id. Encrypted bytes are as
-//! long as the plain ones, so chunks, shards, ranges and quotas do not know the difference.
+//! Encryption of bodies: AES-256-GCM over segments, with a key of its own for each blob, which is derived from the
+//! cluster's master key or the client's key, and the blob's id (docs/s3/encryption.md).
+//! Does not own: which bodies are encrypted (the caller, `EncryptionOptions`).
+//! Invariant: the key of a blob is used for one body only, because no other body ever gets the id. No byte is returned
+//! unless the tag of its segment matched.
 
+use std::collections::VecDeque;
 use std::fmt;
+use std::ops::Range;
 
-use aes::Aes256;
-use bytes::{Bytes, BytesMut};
-use ctr::Ctr128BE;
-use ctr::cipher::{KeyIvInit, StreamCipher, StreamCipherSeek};
+use bytes::Bytes;
 use hmac::{Hmac, KeyInit, Mac};
 use onggi_storage_engine::format::Level;
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use sha2::Sha256;
 
+use crate::error::{Error, ErrorKind, Result};
 use crate::format_level::FormatLevel;
 use crate::id::BlobId;
 use crate::metadata::object::CustomerKeyCheck;
 
 /// Older releases would take the id of an encrypted blob for that of a plain one from the future.
 const LEVEL: Level = Level(2);
+
+const TAG_BYTES: u64 = 16;
+/// Plain bytes of each segment but the last. With its tag, a segment fills one block of an extent.
+const SEGMENT_BYTES: u64 = (64 << 10) - TAG_BYTES;
+
+/// Returns how many bytes are stored for a body of this size. Records have the plain size.
+pub fn stored_bytes(blob: BlobId, plain_bytes: u64) -> u64 {
+    if blob.is_encrypted() { sealed_bytes(plain_bytes) } else { plain_bytes }
+}
+
+fn sealed_bytes(plain_bytes: u64) -> u64 {
+    plain_bytes.saturating_add(plain_bytes.div_ceil(SEGMENT_BYTES) * TAG_BYTES)
+}
+
+/// Segments cannot change places, and a body cannot be cut after one.
+fn nonce(segment: u64, is_last: bool) -> Nonce {
+    let mut nonce = [0; NONCE_LEN];
+    nonce[..8].copy_from_slice(&segment.to_be_bytes());
+    nonce[8] = is_last.into();
+    Nonce::assume_unique_for_key(nonce)
+}
 
 #[derive(Clone, Debug)]
 pub struct EncryptionOptions {
@@ -53,9 +74,10 @@ impl DataKey {
         self.check_with(check.salt) == *check
     }
 
-    pub(super) fn cipher(&self, blob: BlobId) -> BlobCipher {
+    #[expect(clippy::expect_used, reason = "the only error is a key of another length")]
+    fn of_blob(&self, blob: BlobId) -> LessSafeKey {
         let key = mac(&self.0, blob.whole().as_bytes());
-        BlobCipher(Ctr128BE::new(&key.into(), &[0; 16].into()))
+        LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &key).expect("SHA-256 gives 32 bytes"))
     }
 }
 
@@ -86,61 +108,215 @@ impl Encryption {
     }
 }
 
-/// Encrypts and decrypts the body of one blob.
-pub struct BlobCipher(Ctr128BE<Aes256>);
+/// Encrypts one body. Its bytes wait here until a segment is complete, and the id of the blob is final.
+pub struct Sealer {
+    key: DataKey,
+    blob_key: Option<LessSafeKey>,
+    waiting: VecDeque<Bytes>,
+    waiting_bytes: usize,
+    segment: u64,
+}
 
-impl BlobCipher {
-    /// Encrypts or decrypts `bytes`, which begin at `offset` in the body.
-    pub fn apply(&mut self, offset: u64, bytes: Bytes) -> Bytes {
-        let mut buffer = bytes.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
-        self.0.seek(offset);
-        self.0.apply_keystream(&mut buffer);
-        buffer.freeze()
+impl Sealer {
+    pub fn new(key: DataKey) -> Self {
+        Self { key, blob_key: None, waiting: VecDeque::new(), waiting_bytes: 0, segment: 0 }
+    }
+
+    pub fn add(&mut self, plain: Bytes) {
+        self.waiting_bytes += plain.len();
+        self.waiting.push_back(plain);
+    }
+
+    /// Returns the next segment, once it is known whether it is the last one. `blob` must be the same in all calls.
+    pub fn next(&mut self, blob: BlobId, has_ended: bool) -> Result<Option<Bytes>> {
+        let bytes = self.waiting_bytes.min(SEGMENT_BYTES as usize);
+        let is_last = bytes == self.waiting_bytes;
+        if bytes == 0 || is_last && !has_ended {
+            return Ok(None);
+        }
+        let mut segment = Vec::with_capacity(bytes + TAG_BYTES as usize);
+        while segment.len() < bytes
+            && let Some(piece) = self.waiting.front_mut()
+        {
+            segment.extend_from_slice(&piece.split_to(piece.len().min(bytes - segment.len())));
+            self.waiting.pop_front_if(|piece| piece.is_empty());
+        }
+        let key = self.blob_key.get_or_insert_with(|| self.key.of_blob(blob));
+        key.seal_in_place_append_tag(nonce(self.segment, is_last), Aad::empty(), &mut segment)
+            .map_err(|_| Error::new(ErrorKind::Internal, "cannot encrypt a segment"))?;
+        (self.waiting_bytes, self.segment) = (self.waiting_bytes - bytes, self.segment + 1);
+        Ok(Some(segment.into()))
+    }
+}
+
+/// Decrypts a range of one body from the stored bytes of its segments, however these are divided.
+pub struct Opener {
+    key: LessSafeKey,
+    /// Plain size of the whole body.
+    bytes: u64,
+    range: Range<u64>,
+    segment: u64,
+    /// The beginning of that segment.
+    partial: Vec<u8>,
+}
+
+impl Opener {
+    /// `range` is within `bytes`, and not empty.
+    pub fn new(key: &DataKey, blob: BlobId, bytes: u64, range: Range<u64>) -> Self {
+        Self { key: key.of_blob(blob), bytes, segment: range.start / SEGMENT_BYTES, range, partial: Vec::new() }
+    }
+
+    /// Returns the stored bytes that `open` must get, in order.
+    pub fn stored_range(&self) -> Range<u64> {
+        let start = self.range.start / SEGMENT_BYTES * SEGMENT_BYTES;
+        sealed_bytes(start)..sealed_bytes(self.range.end.next_multiple_of(SEGMENT_BYTES).min(self.bytes))
+    }
+
+    /// Returns the plain bytes of the range in the segments that end in this piece, which may be none.
+    pub fn open(&mut self, piece: Bytes) -> Result<Bytes> {
+        let first = self.segment * SEGMENT_BYTES;
+        let (mut plain, mut opened, mut rest) = (std::mem::take(&mut self.partial), 0, &piece[..]);
+        plain.reserve_exact(rest.len());
+        while !rest.is_empty() {
+            let left = self.bytes.saturating_sub(self.segment * SEGMENT_BYTES);
+            let end = opened + (left.min(SEGMENT_BYTES) + TAG_BYTES) as usize;
+            let (now, later) = rest.split_at(rest.len().min(end - plain.len()));
+            plain.extend_from_slice(now);
+            rest = later;
+            if plain.len() == end {
+                let nonce = nonce(self.segment, left <= SEGMENT_BYTES);
+                let segment = self.key.open_in_place(nonce, Aad::empty(), &mut plain[opened..]);
+                opened += segment.map_err(|_| forged(self.segment))?.len();
+                plain.truncate(opened);
+                self.segment += 1;
+            }
+        }
+        if opened == 0 {
+            self.partial = plain;
+            return Ok(Bytes::new());
+        }
+        self.partial = plain.split_off(opened);
+        let at = |offset: u64| offset.saturating_sub(first).min(opened as u64) as usize;
+        Ok(Bytes::from_owner(Opened { plain, _stored: piece }).slice(at(self.range.start)..at(self.range.end)))
+    }
+}
+
+fn forged(segment: u64) -> Error {
+    let context = format!("cannot decrypt segment {segment} of a body: it was changed, or written with another key");
+    Error::new(ErrorKind::Corrupt, context)
+}
+
+/// Plain bytes that keep their stored piece, and with it its share of the memory that readers may use.
+struct Opened {
+    plain: Vec<u8>,
+    _stored: Bytes,
+}
+
+impl AsRef<[u8]> for Opened {
+    fn as_ref(&self) -> &[u8] {
+        &self.plain
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::id::OwnerKey;
+    use proptest::prelude::*;
 
-    fn cipher(random: u64) -> BlobCipher {
-        DataKey::derive(&[7; 32]).cipher(BlobId::new(OwnerKey(1), 1, random).encrypted())
+    use super::*;
+    use crate::id::{OwnerKey, VolumeId};
+
+    const SEGMENT: usize = SEGMENT_BYTES as usize;
+    const BLOCK: usize = 64 << 10;
+
+    fn key() -> DataKey {
+        DataKey::derive(&[7; 32])
+    }
+
+    fn blob(random: u64) -> BlobId {
+        BlobId::new(OwnerKey(1), 1, random).encrypted()
+    }
+
+    fn body(bytes: usize) -> Vec<u8> {
+        (0..bytes).map(|at| (at * 31 + at / 251) as u8).collect()
+    }
+
+    fn seal(key: DataKey, blob: BlobId, plain: &[u8], piece_bytes: usize) -> Vec<u8> {
+        let (mut sealer, mut sealed) = (Sealer::new(key), Vec::new());
+        for piece in plain.chunks(piece_bytes).chain([&[][..]]) {
+            sealer.add(Bytes::copy_from_slice(piece));
+            while let Some(segment) = sealer.next(blob, piece.is_empty()).expect("seals") {
+                sealed.extend_from_slice(&segment);
+            }
+        }
+        sealed
+    }
+
+    fn open(mut opener: Opener, sealed: &[u8], piece_bytes: usize) -> Result<Vec<u8>> {
+        let stored = opener.stored_range();
+        let pieces = sealed[stored.start as usize..stored.end as usize].chunks(piece_bytes);
+        Ok(pieces.map(|piece| opener.open(Bytes::copy_from_slice(piece))).collect::<Result<Vec<_>>>()?.concat())
+    }
+
+    /// Near the ends of segments, or anywhere.
+    fn offset() -> impl Strategy<Value = usize> {
+        prop_oneof![(0_usize..4, 0_usize..3).prop_map(|(n, by)| (n * SEGMENT + by).saturating_sub(1)), 0..3 * SEGMENT]
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 100, ..Default::default() })]
+        #[test]
+        fn any_range_is_decrypted_alone(
+            mut offsets in [offset(), offset(), offset()],
+            written_by in 500..3 * BLOCK,
+            read_by in 500..3 * BLOCK,
+        ) {
+            offsets.sort_unstable();
+            let [start, end, bytes] = offsets;
+            prop_assume!(start < end);
+            let plain = body(bytes);
+            let sealed = seal(key(), blob(5), &plain, written_by);
+            prop_assert_eq!(sealed.len() as u64, stored_bytes(blob(5), bytes as u64));
+            let opener = Opener::new(&key(), blob(5), bytes as u64, start as u64..end as u64);
+            prop_assert!(open(opener, &sealed, read_by).expect("opens") == plain[start..end]);
+        }
     }
 
     #[test]
-    fn any_range_is_decrypted_alone() {
-        let plain: Vec<u8> = (0..1000_u32).map(|at| (at * 31) as u8).collect();
-        let sealed = cipher(5).apply(0, Bytes::from(plain.clone()));
-        assert_ne!(sealed, plain);
-        for (from, to) in [(0, 1000), (1, 2), (15, 17), (16, 32), (333, 1000)] {
-            let opened = cipher(5).apply(from as u64, sealed.slice(from..to));
-            assert_eq!(opened, plain[from..to], "{from}..{to}");
+    fn a_body_that_was_changed_or_has_another_key_is_refused() {
+        let sealed = seal(key(), blob(5), &body(3 * SEGMENT), BLOCK);
+        let whole = |key, blob, sealed: &[u8]| {
+            let bytes = (sealed.len() / BLOCK * SEGMENT) as u64;
+            open(Opener::new(&key, blob, bytes, 0..bytes), sealed, BLOCK).map(drop).map_err(|error| error.kind())
+        };
+        assert_eq!(whole(key(), blob(5), &sealed), Ok(()));
+        let mut flipped = sealed.clone();
+        flipped[BLOCK + 9] ^= 1;
+        let swapped = [&sealed[BLOCK..2 * BLOCK], &sealed[..BLOCK], &sealed[2 * BLOCK..]].concat();
+        for changed in [&flipped[..], &swapped, &sealed[..2 * BLOCK]] {
+            assert_eq!(whole(key(), blob(5), changed), Err(ErrorKind::Corrupt));
         }
-        assert_ne!(cipher(6).apply(0, sealed), plain, "another blob has another key");
+        assert_eq!(whole(key(), blob(6), &sealed), Err(ErrorKind::Corrupt));
+        assert_eq!(whole(DataKey::derive(&[8; 32]), blob(5), &sealed), Err(ErrorKind::Corrupt));
     }
 
-    /// Fixed, because stored objects depend on it.
+    /// Fixed, because stored objects depend on it. The bytes were computed with Python's `cryptography`.
     #[test]
     fn a_known_body() {
-        let sealed = cipher(5).apply(0, Bytes::from_static(b"kimchi jar"));
-        expect_test::expect!["add18dbc4b0d6726a59e"].assert_eq(&hex::encode(sealed));
+        let hex = |key| hex::encode(seal(key, blob(5), b"kimchi jar", 10));
+        assert_eq!(hex(key()), "e6f920be07878387f2cdfda459120aa00447bb290235039a3d6b");
         let customer = DataKey::of_customer(&[7; 32]);
-        let blob = BlobId::new(OwnerKey(1), 1, 5).encrypted();
-        let sealed = customer.cipher(blob).apply(0, Bytes::from_static(b"kimchi jar"));
-        expect_test::expect!["6030c9a730abcc4156f9"].assert_eq(&hex::encode(sealed));
+        assert_eq!(hex(customer.clone()), "f8832025585c420f37a3575fb3d4f64e6930c501e2c0d5e05d87");
+        let long = seal(key(), blob(5), &[0; SEGMENT + 1], BLOCK);
+        assert_eq!(hex::encode(&long[SEGMENT..]), "0b12631717d2a8fcac584ca3a9606aed322c2230be6c7d818192fbd6b6f2708a11");
         let check = customer.check_with([1; 16]);
-        expect_test::expect!["cf082c6d1aeac8a977231026e6b864ec44e0b035c74bbd72617d6d710ac15498"]
-            .assert_eq(&hex::encode(check.mac));
+        assert_eq!(hex::encode(check.mac), "cf082c6d1aeac8a977231026e6b864ec44e0b035c74bbd72617d6d710ac15498");
         assert!(customer.matches(&check) && !DataKey::of_customer(&[8; 32]).matches(&check));
     }
 
     #[test]
     fn a_shard_has_the_key_of_its_blob() {
-        let key = DataKey::derive(&[7; 32]);
-        let blob = BlobId::in_volume(OwnerKey(1), 1, crate::id::VolumeId(3), 9).encrypted();
-        let seal = |blob| key.cipher(blob).apply(0, Bytes::from_static(b"kimchi"));
-        assert_eq!(seal(blob), seal(blob.shard(3)));
+        let blob = BlobId::in_volume(OwnerKey(1), 1, VolumeId(3), 9).encrypted();
+        assert_eq!(seal(key(), blob, b"kimchi", 6), seal(key(), blob.shard(3), b"kimchi", 6));
         assert!(blob.shard(3).is_encrypted() && blob.created_ms() == 1);
     }
 }

@@ -35,8 +35,14 @@ pub struct Room {
     pub total_bytes: u64,
     /// Whether the disk works and has room for objects.
     pub takes_objects: bool,
-    /// The part of `used_bytes` that was fetched for seats which the disk does not have yet.
-    pub arrived_bytes: u64,
+    pub incoming: Incoming,
+}
+
+/// The seats that a disk is getting and whose blobs it has counted, and what it still has to fetch for them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
+pub struct Incoming {
+    pub seats: u64,
+    pub bytes: u64,
 }
 
 /// Cheap to clone; all clones share their state.
@@ -50,27 +56,42 @@ pub struct Rooms {
     others: Arc<RwLock<BTreeMap<NodeId, Room>>>,
     /// This node's own figure is kept, because counting looks at each extent, which takes too long for each upload.
     used_bytes: Arc<AtomicU64>,
-    arrived: Arc<Mutex<BTreeMap<VolumeId, u64>>>,
-    arrived_bytes: Arc<AtomicU64>,
+    /// What is left to fetch of each volume in which this node is getting a seat, and the last sum of that.
+    missing: Arc<Mutex<BTreeMap<VolumeId, u64>>>,
+    incoming: Arc<Mutex<Incoming>>,
 }
 
 impl Rooms {
     pub fn new(node: NodeId, disk: Arc<Health>, chunks: ChunkStore, peers: Peers, replicas: ReplicaMapWatch) -> Self {
-        let (others, used_bytes, arrived, arrived_bytes) = Default::default();
-        Self { node, disk, chunks, peers, replicas, others, used_bytes, arrived, arrived_bytes }
+        let (others, used_bytes, missing, incoming) = Default::default();
+        Self { node, disk, chunks, peers, replicas, others, used_bytes, missing, incoming }
     }
 
-    /// Counts bytes that this node has fetched for a volume, until it has its seat there.
+    pub(super) fn has_counted(&self, volume: VolumeId) -> bool {
+        self.missing.lock().contains_key(&volume)
+    }
+
+    /// Notes what this node lacks in volumes where it is getting a seat.
+    pub(super) fn expect(&self, bytes: BTreeMap<VolumeId, u64>) {
+        self.missing.lock().extend(bytes);
+    }
+
     pub(super) fn count_arrived(&self, volume: VolumeId, bytes: u64) {
-        *self.arrived.lock().entry(volume).or_default() += bytes;
+        self.missing.lock().entry(volume).and_modify(|missing| *missing = missing.saturating_sub(bytes));
     }
 
-    fn sum_arrived(&self) -> u64 {
+    fn sum_incoming(&self) -> Incoming {
         let map = self.replicas.borrow().clone();
-        let is_new = |set: Arc<ReplicaSet>| set.learners().any(|learner| learner.node == self.node);
-        let mut arrived = self.arrived.lock();
-        arrived.retain(|volume, _| map.set_of(Holder::Volume(*volume)).is_ok_and(is_new));
-        arrived.values().sum()
+        let new_seats = |set: Arc<ReplicaSet>| set.learners().filter(|learner| learner.node == self.node).count();
+        let mut sum = Incoming::default();
+        self.missing.lock().retain(|volume, bytes| {
+            let seats = map.set_of(Holder::Volume(*volume)).map_or(0, new_seats) as u64;
+            if seats > 0 {
+                sum = Incoming { seats: sum.seats + seats, bytes: sum.bytes + *bytes };
+            }
+            seats > 0
+        });
+        sum
     }
 
     /// Returns the last known room, or `None` for a node that did not answer yet.
@@ -97,14 +118,15 @@ impl Rooms {
         let status = self.disk.status();
         let used_bytes = self.used_bytes.load(Ordering::Relaxed);
         let (free_bytes, total_bytes) = (status.room_bytes, status.total_bytes);
-        let arrived_bytes = self.arrived_bytes.load(Ordering::Relaxed);
-        Room { free_bytes, used_bytes, total_bytes, takes_objects: status.takes_objects, arrived_bytes }
+        let incoming = *self.incoming.lock();
+        Room { free_bytes, used_bytes, total_bytes, takes_objects: status.takes_objects, incoming }
     }
 
     async fn ask_all(&self) {
         let stored = self.chunks.status();
         self.used_bytes.store(stored.live_bytes + stored.dead_bytes, Ordering::Relaxed);
-        self.arrived_bytes.store(self.sum_arrived(), Ordering::Relaxed);
+        let incoming = self.sum_incoming();
+        *self.incoming.lock() = incoming;
         let nodes = self.replicas.borrow().nodes().to_vec();
         self.disk.set_has_others(nodes.iter().any(|node| *node != self.node));
         let up = nodes.into_iter().filter(|node| *node != self.node && self.peers.is_up(*node));
@@ -131,8 +153,9 @@ mod tests {
 
     #[test]
     fn bytes_of_version_1() {
-        let room = Room { free_bytes: 300, used_bytes: 5, total_bytes: 400, takes_objects: true, arrived_bytes: 4 };
-        assert_eq!(room.to_bytes().as_ref(), [1, 0xAC, 2, 5, 0x90, 3, 1, 4]);
+        let incoming = Incoming { seats: 2, bytes: 4 };
+        let room = Room { free_bytes: 300, used_bytes: 5, total_bytes: 400, takes_objects: true, incoming };
+        assert_eq!(room.to_bytes().as_ref(), [1, 0xAC, 2, 5, 0x90, 3, 1, 2, 4]);
         assert_eq!(Room::from_bytes(&room.to_bytes()).expect("reads"), room);
     }
 }

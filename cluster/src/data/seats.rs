@@ -102,6 +102,7 @@ impl Seats {
             let is_due = Instant::now() >= due;
             let volumes = self.volumes(is_due);
             if !volumes.is_empty() {
+                stop.run_until_cancelled(self.count_missing(&volumes)).await;
                 let whole = self.round(volumes, &stop).await;
                 if is_due {
                     due = Instant::now() + if whole { self.parts.interval } else { RETRY_PAUSE };
@@ -130,6 +131,47 @@ impl Seats {
             false => set.learners().any(|learner| learner.node == node),
         };
         map.volumes().filter(|(_, set)| wanted(set)).map(|(volume, set)| (volume, set.clone())).collect()
+    }
+
+    /// Counts what this node lacks in the volumes where it is getting a seat, so that the status can say what is left.
+    async fn count_missing(&self, volumes: &BTreeMap<VolumeId, Arc<ReplicaSet>>) {
+        let SeatsParts { node, peers, rooms, .. } = &*self.parts;
+        let mut sources: BTreeMap<NodeId, Vec<VolumeId>> = BTreeMap::new();
+        for (volume, set) in volumes {
+            let is_new = set.learners().any(|learner| learner.node == *node) && !rooms.has_counted(*volume);
+            let source = set.voters.iter().find(|seat| is_new && *seat != node && peers.is_up(**seat));
+            source.inspect(|source| sources.entry(**source).or_default().push(*volume));
+        }
+        for (source, shared) in sources {
+            match self.count_with(source, &shared).await {
+                Ok(bytes) => rooms.expect(bytes),
+                Err(error) => tracing::debug!(source = source.0, %error, "cannot count the blobs of volumes yet"),
+            }
+        }
+    }
+
+    async fn count_with(&self, source: NodeId, volumes: &[VolumeId]) -> Result<BTreeMap<VolumeId, u64>> {
+        let mut bytes: BTreeMap<VolumeId, u64> = volumes.iter().map(|volume| (*volume, 0)).collect();
+        let mut after = None;
+        loop {
+            let list = self.list_of(source, volumes, after).await?;
+            let map = self.parts.replicas.borrow().clone();
+            for (blob, _, chunks) in self.missing(&map, list.blobs).await? {
+                if let Some(sum) = map.volume_of(blob).and_then(|volume| bytes.get_mut(&volume)) {
+                    *sum += bytes_of(&chunks);
+                }
+            }
+            after = list.next;
+            if after.is_none() {
+                return Ok(bytes);
+            }
+        }
+    }
+
+    async fn list_of(&self, source: NodeId, volumes: &[VolumeId], after: Option<BlobId>) -> Result<List> {
+        let request = ListRequest { volumes: volumes.to_vec(), after };
+        let answer = self.parts.peers.call(source, Method::VOLUME_BLOBS, vec![request.to_bytes()], CALL_LIMIT);
+        Ok(List::from_bytes(&answer.await?)?)
     }
 
     /// Compares these volumes with all seats that are up. Returns `false` if something could not be fetched or asked.
@@ -185,9 +227,7 @@ impl Seats {
         let mut failed = BTreeSet::new();
         let mut after = None;
         loop {
-            let request = ListRequest { volumes: volumes.to_vec(), after };
-            let answer = self.parts.peers.call(source, Method::VOLUME_BLOBS, vec![request.to_bytes()], CALL_LIMIT);
-            let list = List::from_bytes(&answer.await?)?;
+            let list = self.list_of(source, volumes, after).await?;
             failed.extend(self.fetch_missing(list.blobs, stop).await?);
             match list.next {
                 _ if stop.is_cancelled() => return Err(Error::new(ErrorKind::Unavailable, "this node is stopping")),
@@ -197,9 +237,13 @@ impl Seats {
         }
     }
 
-    async fn fetch_missing(&self, listed: Vec<ListedBlob>, stop: &CancellationToken) -> Result<Vec<VolumeId>> {
+    /// Returns this node's part of each listed blob that it lacks something of, whether the blob is open, and the chunks.
+    async fn missing(
+        &self,
+        map: &ReplicaMap,
+        listed: Vec<ListedBlob>,
+    ) -> Result<Vec<(BlobId, bool, Vec<StoredChunk>)>> {
         // The other node has other shards, with chunks of the same sizes. If it has two, it lists each blob twice.
-        let map = self.parts.replicas.borrow().clone();
         let mut wanted: BTreeMap<BlobId, (bool, BTreeSet<StoredChunk>)> = BTreeMap::new();
         for ListedBlob { blob, chunks, is_open } in listed {
             for part in map.set_of_blob(blob)?.parts_on(self.parts.node, blob) {
@@ -217,6 +261,12 @@ impl Seats {
                 missing.push((blob, is_open, chunks));
             }
         }
+        Ok(missing)
+    }
+
+    async fn fetch_missing(&self, listed: Vec<ListedBlob>, stop: &CancellationToken) -> Result<Vec<VolumeId>> {
+        let map = self.parts.replicas.borrow().clone();
+        let mut missing = self.missing(&map, listed).await?;
         let (mut unnamed, mut failed) = (BTreeSet::new(), Vec::new());
         let closed = missing.iter().filter(|(_, is_open, _)| !is_open).map(|(blob, ..)| *blob);
         for (group, blobs) in self.parts.names.by_group(closed) {
@@ -230,8 +280,7 @@ impl Seats {
             }
             match self.parts.repairer.bring_chunks(blob, &chunks).await {
                 Ok(()) => {
-                    let bytes = chunks.iter().map(|(_, bytes)| u64::from(*bytes)).sum();
-                    map.volume_of(blob).inspect(|volume| self.parts.rooms.count_arrived(*volume, bytes));
+                    map.volume_of(blob).inspect(|volume| self.parts.rooms.count_arrived(*volume, bytes_of(&chunks)));
                     None
                 }
                 Err(error) => {
@@ -279,6 +328,10 @@ impl SeatsParts {
         }
         Ok(List { blobs: listed, next: after })
     }
+}
+
+fn bytes_of(chunks: &[StoredChunk]) -> u64 {
+    chunks.iter().map(|(_, bytes)| u64::from(*bytes)).sum()
 }
 
 /// Fails if this node has not heard of one of the volumes. Old blobs do not name theirs, so they would be left out.

@@ -254,7 +254,7 @@ impl TestNode {
 
 pub fn layout_of(content: &NewContent) -> BlobLayout {
     match content.content {
-        Content::Blob { blob, chunk_bytes } => BlobLayout { blob, bytes: content.bytes, chunk_bytes },
+        Content::Blob { blob, chunk_bytes } => BlobLayout::of_body(blob, content.bytes, chunk_bytes),
         ref other => panic!("{other:?} is not a blob"),
     }
 }

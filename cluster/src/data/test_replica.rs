@@ -76,7 +76,9 @@ impl TestReplica {
                     Write::Delete { key } => overlay.delete(key),
                     Write::PutInline { blob, payload } => batch.put_inline(blob, &payload),
                     Write::DeleteInline { blob } => batch.delete_inline(blob),
-                    Write::NameBlob { blob, bytes, chunk_bytes } => named.push(BlobLayout { blob, bytes, chunk_bytes }),
+                    Write::NameBlob { blob, bytes, chunk_bytes } => {
+                        named.push(BlobLayout::of_body(blob, bytes, chunk_bytes))
+                    }
                     Write::FreeBlob { blob } => freed.push(blob),
                     Write::FoundGroup { group } => panic!("group {} was created by a split", group.0),
                 }

@@ -146,7 +146,7 @@ mod tests {
             used_bytes: 0,
             total_bytes: 100,
             takes_objects: free > 0,
-            arrived_bytes: 0,
+            incoming: Default::default(),
         };
         (free >= 0, Some(room))
     }
@@ -225,7 +225,7 @@ mod tests {
                         used_bytes: 0,
                         total_bytes,
                         takes_objects: free_bytes > 0,
-                        arrived_bytes: 0,
+                        incoming: Default::default(),
                     }),
                 )
             };

@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use crate::data::DataOptions;
 use crate::data::blob_changes::BlobLayout;
 use crate::data::counters::Counters;
-use crate::data::encryption::{BlobCipher, DataKey};
+use crate::data::encryption::{DataKey, Sealer};
 use crate::data::open_blobs::OpenBlob;
 use crate::data::remote_chunks::RemoteChunks;
 use crate::data::repair::RepairQueue;
@@ -43,10 +43,11 @@ pub struct BlobWriter {
     blob: OpenBlob,
     options: DataOptions,
     /// `None`: the body is stored as it is.
-    key: Option<DataKey>,
+    sealer: Option<Sealer>,
     /// The chunk that is being filled.
     pending: Vec<Bytes>,
     pending_bytes: usize,
+    /// Plain size of the body so far.
     bytes: u64,
     next_chunk: u32,
     /// `None` while the body may still become part of the content.
@@ -69,7 +70,7 @@ impl BlobWriter {
             destination,
             blob,
             options,
-            key,
+            sealer: key.map(Sealer::new),
             pending: Vec::new(),
             pending_bytes: 0,
             bytes: 0,
@@ -81,8 +82,7 @@ impl BlobWriter {
     /// Waits while too many chunks of this body are on their way. The writer cannot be used after an error.
     pub async fn push(&mut self, bytes: Bytes) -> Result<()> {
         let chunk_bytes = self.options.chunk_bytes as usize;
-        let mut rest = bytes;
-        self.bytes += rest.len() as u64;
+        self.bytes += bytes.len() as u64;
         if !self.may_stay_inline() && self.way.is_none() {
             // A body that cannot be stored is refused at its first bytes. Where there are volumes with shards, the place
             // also depends on how long it is.
@@ -91,6 +91,29 @@ impl BlobWriter {
                 false => drop(self.begin(0)?),
             }
         }
+        let Some(sealer) = &mut self.sealer else { return self.store(bytes).await };
+        sealer.add(bytes);
+        // The key depends on the ID of the blob, and that on the size of the first chunk.
+        if self.bytes >= chunk_bytes as u64 {
+            self.begin(chunk_bytes)?;
+            self.store_segments(false).await?;
+        }
+        Ok(())
+    }
+
+    async fn store_segments(&mut self, has_ended: bool) -> Result<()> {
+        while let Some(segment) = self.next_segment(has_ended)? {
+            self.store(segment).await?;
+        }
+        Ok(())
+    }
+
+    fn next_segment(&mut self, has_ended: bool) -> Result<Option<Bytes>> {
+        self.sealer.as_mut().map_or(Ok(None), |sealer| sealer.next(self.blob.id(), has_ended))
+    }
+
+    async fn store(&mut self, mut rest: Bytes) -> Result<()> {
+        let chunk_bytes = self.options.chunk_bytes as usize;
         while self.pending_bytes + rest.len() >= chunk_bytes {
             let piece = rest.split_to(chunk_bytes - self.pending_bytes);
             self.keep(piece);
@@ -107,18 +130,20 @@ impl BlobWriter {
             return Ok(NewContent::empty());
         }
         if self.may_stay_inline() && !self.begin_small()? {
-            let mut payload = join(std::mem::take(&mut self.pending), self.pending_bytes);
-            if let Some(mut cipher) = self.cipher() {
-                payload = cipher.apply(0, payload);
+            while let Some(segment) = self.next_segment(true)? {
+                self.keep(segment);
             }
-            return Ok(NewContent::inline(self.blob.id(), payload));
+            let payload = join(std::mem::take(&mut self.pending), self.pending_bytes);
+            return Ok(NewContent { bytes: self.bytes, ..NewContent::inline(self.blob.id(), payload) });
         }
+        let chunk_bytes = self.options.chunk_bytes;
+        self.begin(self.bytes.min(chunk_bytes.into()) as usize)?;
+        self.store_segments(true).await?;
         if self.pending_bytes > 0 {
             self.append_pending().await?;
         }
-        self.begin(0)?;
-        let (blob, chunk_bytes) = (self.blob.id(), self.options.chunk_bytes);
-        let layout = BlobLayout { blob, bytes: self.bytes, chunk_bytes };
+        let blob = self.blob.id();
+        let layout = BlobLayout::of_body(blob, self.bytes, chunk_bytes);
         let synced_on = match self.way.take() {
             Some(Way::Local(way)) => {
                 way.finish().await?;
@@ -166,11 +191,6 @@ impl BlobWriter {
         Ok(())
     }
 
-    /// The key depends on the ID of the blob, which does not change after its first chunk.
-    fn cipher(&self) -> Option<BlobCipher> {
-        Some(self.key.as_ref()?.cipher(self.blob.id()))
-    }
-
     fn keep(&mut self, piece: Bytes) {
         if !piece.is_empty() {
             self.pending_bytes += piece.len();
@@ -184,16 +204,8 @@ impl BlobWriter {
         }
         let (number, bytes) = (self.next_chunk, std::mem::take(&mut self.pending_bytes));
         self.next_chunk += 1;
-        let mut payload = std::mem::take(&mut self.pending);
+        let payload = std::mem::take(&mut self.pending);
         self.begin(bytes)?;
-        if let Some(mut cipher) = self.cipher() {
-            let mut offset = u64::from(number) * u64::from(self.options.chunk_bytes);
-            for piece in &mut payload {
-                let bytes = piece.len() as u64;
-                *piece = cipher.apply(offset, std::mem::take(piece));
-                offset += bytes;
-            }
-        }
         let chunk = self.blob.id().chunk(number);
         match self.begin(bytes)? {
             Way::Local(way) => way.append(chunk, payload).await,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::client::placement::Placement;
-use crate::data::{Code, Room};
+use crate::data::{Code, Incoming, Room};
 use crate::id::{HostId, NodeId};
 use crate::metadata::membership::groups::majority;
 use crate::metadata::membership::{HOSTS_MIN, NodeState};
@@ -121,17 +121,19 @@ fn spare<Unit: Ord>(up: &[NodeId], needed: usize, unit_of: impl Fn(&NodeId) -> U
     largest_first.into_iter().take_while(is_spare).count() as u64
 }
 
-/// Returns what each disk that is getting seats has left to fetch. All seats count as equally large.
+/// Returns what each disk that is getting seats has left to fetch. A seat that it has not counted yet is taken to be of
+/// average size.
 fn bytes_to_fetch(placement: &Placement, rooms: &BTreeMap<NodeId, Room>) -> Vec<u64> {
     let volumes = || placement.volumes.values();
     let seats = volumes().flat_map(|volume| &volume.seats).filter(|node| rooms.contains_key(node)).count() as u64;
-    let seated: u64 = rooms.values().map(|room| room.used_bytes.saturating_sub(room.arrived_bytes)).sum();
-    let mut left: BTreeMap<NodeId, u64> = BTreeMap::new();
-    volumes()
-        .flat_map(VolumeRecord::newcomers)
-        .for_each(|node| *left.entry(node).or_default() += seated / seats.max(1));
-    let arrived = |node: &NodeId| rooms.get(node).map_or(0, |room| room.arrived_bytes);
-    left.iter().map(|(node, bytes)| bytes.saturating_sub(arrived(node))).collect()
+    let average = rooms.values().map(|room| room.used_bytes).sum::<u64>() / seats.max(1);
+    let mut new_seats: BTreeMap<NodeId, u64> = BTreeMap::new();
+    volumes().flat_map(VolumeRecord::newcomers).for_each(|node| *new_seats.entry(node).or_default() += 1);
+    let left = |(node, seats): (NodeId, u64)| {
+        let counted: Incoming = rooms.get(&node).map(|room| room.incoming).unwrap_or_default();
+        counted.bytes + seats.saturating_sub(counted.seats) * average
+    };
+    new_seats.into_iter().map(left).collect()
 }
 
 /// Returns how a large body is stored at the moment (`volume_choice`), and how many bytes of such bodies fit.
@@ -214,12 +216,18 @@ mod tests {
         placement
     }
 
-    fn room(free_bytes: u64, used_bytes: u64, arrived_bytes: u64) -> Option<Room> {
-        Some(Room { free_bytes, used_bytes, total_bytes: 1000, takes_objects: true, arrived_bytes })
+    fn room(free_bytes: u64, used_bytes: u64, (seats, bytes): (u64, u64)) -> Option<Room> {
+        Some(Room {
+            free_bytes,
+            used_bytes,
+            total_bytes: 1000,
+            takes_objects: true,
+            incoming: Incoming { seats, bytes },
+        })
     }
 
     fn safety(volumes: &[&[u64]], voters: &[u64], down: &[u64]) -> Safety {
-        Safety::of(&placement(volumes, voters), OPTIONS, |node| !down.contains(&node.0), |_| room(10, 0, 0))
+        Safety::of(&placement(volumes, voters), OPTIONS, |node| !down.contains(&node.0), |_| room(10, 0, (0, 0)))
     }
 
     #[test]
@@ -261,7 +269,7 @@ mod tests {
         placement.volumes.get_mut(&VolumeId(3)).unwrap().data_shards = 2;
         let of = |code, down: &[u64]| {
             let is_up = |node: NodeId| !down.contains(&node.0);
-            let safety = Safety::of(&placement, SafetyOptions { code, ..OPTIONS }, is_up, |_| room(90, 0, 0));
+            let safety = Safety::of(&placement, SafetyOptions { code, ..OPTIONS }, is_up, |_| room(90, 0, (0, 0)));
             (safety.layout.data, safety.layout.width, safety.room_bytes)
         };
         assert_eq!(of(Code::Auto, &[]), (2, 4, 180));
@@ -277,16 +285,18 @@ mod tests {
 
     #[test]
     fn a_rebuild_takes_as_long_as_its_busiest_disk() {
-        // Disk 4 is lost. Each seat has 100 bytes; disk 1 gets two more seats, and disk 2 one.
+        // Disk 4 is lost. The others have 100 bytes each; disk 1 gets two more seats, and disk 2 one.
         let mut placement = placement(&[&[1, 4], &[2, 4], &[3, 4]], &[1, 2, 3]);
         for (volume, newcomer) in placement.volumes.values_mut().zip([2, 1, 1]) {
             volume.target[1] = NodeId(newcomer);
         }
-        let left = |arrived: [u64; 3]| {
-            let room = |node: NodeId| arrived.get(node.0 as usize - 1).and_then(|bytes| room(0, 100 + bytes, *bytes));
+        let left = |counted: [(u64, u64); 3]| {
+            let room = |node: NodeId| counted.get(node.0 as usize - 1).and_then(|counted| room(0, 100, *counted));
             let safety = Safety::of(&placement, OPTIONS, |node| node.0 < 4, room);
             (safety.bytes_moving, safety.seconds_left)
         };
-        assert_eq!([left([0; 3]), left([150, 20, 0]), left([250, 100, 0])], [(300, 20), (130, 8), (0, 0)]);
+        assert_eq!(left([(0, 0); 3]), (300, 20), "nothing is counted yet");
+        assert_eq!(left([(1, 900), (1, 20), (0, 0)]), (1020, 100), "a volume is far larger than the average");
+        assert_eq!(left([(2, 0), (1, 0), (0, 0)]), (0, 0));
     }
 }

@@ -282,7 +282,7 @@ fn take(
         Write::Delete { key } => overlay.delete(key),
         Write::PutInline { blob, payload } => batch.put_inline(blob, &payload),
         Write::DeleteInline { blob } => batch.delete_inline(blob),
-        Write::NameBlob { blob, bytes, chunk_bytes } => blobs.named.push(BlobLayout { blob, bytes, chunk_bytes }),
+        Write::NameBlob { blob, bytes, chunk_bytes } => blobs.named.push(BlobLayout::of_body(blob, bytes, chunk_bytes)),
         Write::FreeBlob { blob } => blobs.freed.push(blob),
         Write::FoundGroup { group } => {
             let first = floor::first_position(&applied.membership);

@@ -95,7 +95,7 @@ fn named_by(key: &[u8], value: &[u8]) -> Result<Option<BlobLayout>> {
         | BucketKey::Replication(_) => return Ok(None),
     };
     match content {
-        Content::Blob { blob, chunk_bytes } => Ok(Some(BlobLayout { blob, bytes, chunk_bytes }.check()?)),
+        Content::Blob { blob, chunk_bytes } => Ok(Some(BlobLayout::of_body(blob, bytes, chunk_bytes).check()?)),
         // The parts have records of their own.
         Content::Empty | Content::Inline { .. } | Content::Parts { .. } => Ok(None),
     }

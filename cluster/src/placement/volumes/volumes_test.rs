@@ -33,8 +33,13 @@ impl Machines {
     fn add_disk(&mut self, host: u64) {
         let node = NodeId(self.disks.len() as u64 + 1);
         let (host, zone, state) = (HostId(host), String::new(), NodeState::Active);
-        let room =
-            Some(Room { free_bytes: 100, used_bytes: 0, total_bytes: 100, takes_objects: true, arrived_bytes: 0 });
+        let room = Some(Room {
+            free_bytes: 100,
+            used_bytes: 0,
+            total_bytes: 100,
+            takes_objects: true,
+            incoming: Default::default(),
+        });
         self.disks.push(DiskView {
             node: NodeView { node, host, zone, weight: 100, state, up: true },
             is_away: false,
@@ -333,8 +338,13 @@ fn a_third_host_spreads_everything_over_hosts() {
 #[test]
 fn a_draining_disk_is_emptied_and_a_full_one_gets_nothing() {
     let mut machines = Machines::new(&[4]);
-    machines.disk(4).room =
-        Some(Room { free_bytes: 0, used_bytes: 100, total_bytes: 100, takes_objects: false, arrived_bytes: 0 });
+    machines.disk(4).room = Some(Room {
+        free_bytes: 0,
+        used_bytes: 100,
+        total_bytes: 100,
+        takes_objects: false,
+        incoming: Default::default(),
+    });
     machines.settle();
     assert_eq!(machines.counts()[3], 0);
     machines.disk(1).node.state = NodeState::Draining;
@@ -364,12 +374,22 @@ fn second_copies_leave_room_for_new_data() {
     let mut machines = Machines::new(&[1]);
     machines.settle();
     machines.add_disk(1);
-    machines.disk(2).room =
-        Some(Room { free_bytes: 20, used_bytes: 80, total_bytes: 100, takes_objects: true, arrived_bytes: 0 });
+    machines.disk(2).room = Some(Room {
+        free_bytes: 20,
+        used_bytes: 80,
+        total_bytes: 100,
+        takes_objects: true,
+        incoming: Default::default(),
+    });
     machines.settle();
     assert_eq!(machines.volumes.iter().filter(|volume| volume.seats.len() > 1).count(), 0);
-    machines.disk(2).room =
-        Some(Room { free_bytes: 40, used_bytes: 60, total_bytes: 100, takes_objects: true, arrived_bytes: 0 });
+    machines.disk(2).room = Some(Room {
+        free_bytes: 40,
+        used_bytes: 60,
+        total_bytes: 100,
+        takes_objects: true,
+        incoming: Default::default(),
+    });
     machines.settle();
     assert_eq!(machines.spread(), (1, 2));
 }
@@ -419,8 +439,13 @@ impl Bytes {
             let used_bytes = if self.is_one_file_system { stored } else { stored.midpoint(*usable_bytes) };
             let free_bytes = usable_bytes.saturating_sub(if self.is_one_file_system { all } else { used_bytes });
             let total_bytes = 2 * usable_bytes;
-            disk.room =
-                Some(Room { free_bytes, used_bytes, total_bytes, takes_objects: free_bytes > 0, arrived_bytes: 0 });
+            disk.room = Some(Room {
+                free_bytes,
+                used_bytes,
+                total_bytes,
+                takes_objects: free_bytes > 0,
+                incoming: Default::default(),
+            });
         }
         balance(&disks, HostId(1), &machines.volumes, &self.sizes)
     }
