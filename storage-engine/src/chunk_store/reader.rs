@@ -27,40 +27,35 @@ pub enum Caching {
     Bypass,
 }
 
-/// Ranges whose reads are counted. They have up to 1 MiB each, so more of them would not fit the page cache anyway.
+/// Ranges that are remembered. They have up to 1 MiB each, so more of them would not fit the page cache anyway.
 const RECENT_READS_MAX: usize = 16 * 1024;
 
-/// To bring a range into the page cache takes about as much processor time as three reads past it.
-const READS_BEFORE_CACHING: u8 = 3;
-
-/// Counts how often the ranges of large bodies were read lately. A range takes the slot of an earlier one.
-pub struct RecentReads(Mutex<Vec<(u32, u8)>>);
+/// Remembers which ranges of large bodies were read lately, by a hash. A range takes the slot of an earlier one.
+pub struct RecentReads(Mutex<Vec<u32>>);
 
 impl Default for RecentReads {
     fn default() -> Self {
-        Self(Mutex::new(vec![(0, 0); RECENT_READS_MAX]))
+        Self(Mutex::new(vec![0; RECENT_READS_MAX]))
     }
 }
 
 impl RecentReads {
-    /// Most large bodies are read once, and would push everything else out of the cache. The first chunk of a body is
-    /// always cached, and so are all smaller bodies.
-    fn count(&self, chunk: ChunkId, start: u32) -> Caching {
+    /// A range is cached when it is read again. Most large bodies are read once, and would push everything else out of
+    /// the cache. The first chunk of a body is always cached, and so are all smaller bodies.
+    fn note(&self, chunk: ChunkId, start: u32) -> Caching {
         if chunk.number() == 0 {
             return Caching::Keep;
         }
         let key = mix64(u64::from(crc32fast::hash(chunk.as_bytes())) << 32 | u64::from(start));
         let tag = (key >> 32) as u32;
-        let slot = &mut lock(&self.0)[key as usize % RECENT_READS_MAX];
-        let before = if slot.0 == tag { slot.1 } else { 0 };
-        *slot = (tag, before.saturating_add(1));
-        if before < READS_BEFORE_CACHING { Caching::Bypass } else { Caching::Keep }
+        let before = std::mem::replace(&mut lock(&self.0)[key as usize % RECENT_READS_MAX], tag);
+        if before == tag { Caching::Keep } else { Caching::Bypass }
     }
 }
 
 impl Store {
     pub fn read(&self, chunk: ChunkId, range: Range<u32>) -> Result<Bytes> {
-        self.read_of_place(chunk, self.recent_reads.count(chunk, range.start), |_| range.clone())
+        self.read_of_place(chunk, self.recent_reads.note(chunk, range.start), |_| range.clone())
     }
 
     pub fn read_from(&self, chunk: ChunkId, start: u32) -> Result<Bytes> {
@@ -210,13 +205,13 @@ mod tests {
     use crate::id::{BlobId, OwnerKey};
 
     #[test]
-    fn a_large_body_is_cached_once_it_is_read_often() {
+    fn a_large_body_is_cached_once_it_is_read_again() {
         let (reads, blob) = (RecentReads::default(), BlobId::new(OwnerKey(1), 2, 3));
-        assert_eq!(reads.count(blob.chunk(0), 0), Keep);
-        assert_eq!([(); 5].map(|()| reads.count(blob.chunk(1), 0)), [Bypass, Bypass, Bypass, Keep, Keep]);
-        assert_eq!(reads.count(blob.chunk(1), 1 << 20), Bypass, "another range");
+        assert_eq!(reads.note(blob.chunk(0), 0), Keep);
+        assert_eq!([(); 3].map(|()| reads.note(blob.chunk(1), 0)), [Bypass, Keep, Keep]);
+        assert_eq!(reads.note(blob.chunk(1), 1 << 20), Bypass, "another range");
         let long = 2..20 * RECENT_READS_MAX as u32;
-        assert!(long.map(|number| reads.count(blob.chunk(number), 0)).all(|caching| caching == Bypass));
-        assert_eq!(reads.count(blob.chunk(1), 0), Bypass, "it was long ago");
+        assert!(long.map(|number| reads.note(blob.chunk(number), 0)).all(|caching| caching == Bypass));
+        assert_eq!(reads.note(blob.chunk(1), 0), Bypass, "it was long ago");
     }
 }
