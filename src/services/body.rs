@@ -208,7 +208,7 @@ enum RunningChecksum {
     /// The checksum is the MD5 itself.
     Md5,
     /// Fast enough for the task of the connection, where the bytes are still in the cache of the processor.
-    InPlace(ChecksumHasher),
+    InPlace(Box<ChecksumHasher>),
     Apart(BodyHash<ChecksumHasher>),
 }
 
@@ -218,7 +218,7 @@ impl ObjectHash {
         let checksum = match algorithm {
             Md5 => RunningChecksum::Md5,
             Crc32 | Crc32c | Crc64Nvme | XxHash64 | XxHash3 | XxHash128 => {
-                RunningChecksum::InPlace(ChecksumHasher::new(algorithm))
+                RunningChecksum::InPlace(Box::new(ChecksumHasher::new(algorithm)))
             }
             Sha1 | Sha256 | Sha512 => RunningChecksum::Apart(BodyHash::new(ChecksumHasher::new(algorithm))),
         };

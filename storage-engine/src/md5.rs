@@ -314,7 +314,8 @@ fn hash(jobs: &mut [Job]) {
             jobs.iter_mut().map(|job| (job.blocks(), job)).filter(|(blocks, _)| *blocks > 0).map(|(b, j)| (j, b)),
         );
         let Some(blocks) = active.iter().map(|(_, blocks)| *blocks).min() else { return };
-        if let [(job, blocks)] = active.as_mut_slice() {
+        if active.len() == 1 || !lanes::are_available() {
+            let (job, blocks) = &mut active[0];
             let mut state = job.md5.state;
             compress(&mut state, job.next(*blocks));
             job.hashed(*blocks, state);
