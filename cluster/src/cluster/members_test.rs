@@ -343,6 +343,44 @@ async fn a_node_without_the_group_serves_it_from_afar() {
     nodes.stop(FIRST).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_hands_over_a_group_whose_followers_lack_the_last_entry() {
+    let mut nodes = Nodes::found().await;
+    let bucket = make_bucket(nodes.on(FIRST)).await;
+    let all = [1, 2, 3].map(NodeId);
+    for node in [NodeId(2), NodeId(3)] {
+        nodes.admit(node).await;
+        nodes.run(node).await;
+    }
+    nodes.placed_on(&[1, 2, 3]).await;
+    let group = nodes.on(FIRST).placement().group_of(UserId::ROOT.owner_key());
+    // An entry is on its way for so long that the hand-over can begin meanwhile.
+    nodes.network.set_delay(Duration::from_millis(50)..=Duration::from_millis(50));
+    // An attempt in which the entry was not seen on its way does not count.
+    for attempt in 0.. {
+        assert!(attempt < 20, "the followers were never behind");
+        let cluster = nodes.on(nodes.wait_for_leader(group).await);
+        let (replica, leader) = (cluster.groups().find(group).unwrap(), cluster.status().node);
+        let is_behind = |node: &NodeId| *node == leader || replica.entries_behind(*node).is_some_and(|lag| lag > 0);
+        let hand_over = async {
+            let end = Instant::now() + Duration::from_secs(1);
+            while !all.iter().all(is_behind) {
+                if Instant::now() > end {
+                    return None;
+                }
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            cluster.hand_over(Duration::from_secs(10)).await;
+            Some(replica.is_leader())
+        };
+        let body = Bytes::from_static(b"small");
+        if let (_, Some(still_leads)) = tokio::join!(put(cluster, bucket, "key", &body), hand_over) {
+            assert!(!still_leads);
+            return;
+        }
+    }
+}
+
 /// Whichever node takes the request, only the leader's disk matters.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_drive_refuses_where_it_leads_and_nowhere_else() {
