@@ -4,6 +4,8 @@
 
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
 export CARGO_TARGET_DIR ?= $(CACHE)/onggi-target
+# cargo chooses its number of jobs, also under `make -j`.
+export CARGO_MAKEFLAGS :=
 DATA_DIR ?= onggi-data
 
 # A binary to make packages of, instead of compiling one.
@@ -11,7 +13,7 @@ BINARY ?=
 
 SEEDS ?= 400
 
-.PHONY: help run cluster build packages test test-rust test-clients test-packages simulate lint doc bench
+.PHONY: help run cluster build packages test test-rust test-computing test-others test-clients test-console test-packages simulate lint doc bench
 
 help:
 	@echo "make run     build a release binary and start a node on this machine (DATA_DIR=$(DATA_DIR))"
@@ -43,16 +45,28 @@ test-packages:
 	$(if $(BINARY),,.ci/cargo build --workspace --tests --locked)
 	@tests/packages/run.sh $(or $(BINARY),$(CARGO_TARGET_DIR)/debug/onggi)
 
+# Long tests that only compute, and whose result does not depend on their speed.
+COMPUTING := simulation::whatever simulation::the_same_seed clusters_of_all_sizes
+
 # The clients come from their registries while the tests are compiled.
 test:
 	@.ci/setup test
-	@python3 tests/clients/run.py --install-only & $(MAKE) test-rust; passed=$$?; wait; exit $$passed
-	@$(MAKE) test-clients test-console
+	@python3 tests/clients/run.py --install-only & .ci/cargo build --workspace --tests --locked; built=$$?; wait; exit $$built
+	@$(MAKE) -j2 test-computing test-others
+
+# These run while the other tests wait for timers, disks or the browser, and give way to them at once.
+test-computing:
+	chrt --idle 0 .ci/cargo test --workspace --tests --locked --quiet -- $(COMPUTING)
+
+test-others:
+	@$(MAKE) test-rust SKIPPED="$(COMPUTING)"
+	@$(MAKE) test-clients
+	@$(MAKE) test-console
 
 # `--tests`: all but examples in the documentation. There are none, and rustdoc would read every crate to find that out.
 test-rust:
 	@.ci/setup test
-	.ci/cargo test --workspace --tests --locked
+	.ci/cargo test --workspace --tests --locked -- $(addprefix --skip ,$(SKIPPED))
 
 # The binary is the one that the Rust tests just built: alone, it would be compiled with other features of its dependencies.
 test-clients:
