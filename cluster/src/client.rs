@@ -82,7 +82,8 @@ impl MetadataClient {
         T: Send + 'static,
         Q: Fn(&dyn MetadataView) -> Result<T> + Send + 'static,
     {
-        self.inner.reader.view(route).await?.answer(query).await
+        // Boxed: each future on the way here would contain this one, and be moved with it.
+        Box::pin(self.inner.reader.view(route)).await?.answer(query).await
     }
 
     /// Runs `query` on this node's own copy of the system group, which may be outdated. With it, operators can inspect

@@ -25,8 +25,8 @@ pub struct Note {
 }
 
 /// Runs `answering` and collects its notes in `note`.
-pub async fn noting<F: Future>(note: Arc<Mutex<Note>>, answering: F) -> F::Output {
-    NOTE.scope(note, answering).await
+pub fn noting<F: Future>(note: Arc<Mutex<Note>>, answering: F) -> impl Future<Output = F::Output> {
+    NOTE.scope(note, answering)
 }
 
 pub fn is_asked_by(user: &str) {

@@ -124,7 +124,7 @@ impl S3Api {
 
     async fn handle_s3(&self, request: http::Request<Incoming>, info: RequestInfo) -> Reply {
         if iam::is_call(&request, &self.options.domains) {
-            return stamp(self.iam.answer(request, &info).await, &info.id);
+            return stamp(Box::pin(self.iam.answer(request, &info)).await, &info.id);
         }
         let routed = router::route(request.method(), request.uri(), request.headers(), &self.options.domains);
         let reply = match routed {
@@ -208,13 +208,15 @@ impl S3Api {
         let cors = match request.headers().contains_key(ORIGIN) && route.operation != Operation::Preflight {
             true => {
                 let (method, headers) = (request.method(), request.headers());
-                cors::response_headers(&self.services, &route.target, method, headers).await
+                Box::pin(cors::response_headers(&self.services, &route.target, method, headers)).await
             }
             false => HeaderMap::new(),
         };
         let outcome = match route.operation {
-            Operation::Preflight => cors::answer_preflight(&self.services, &route.target, request.headers()).await,
-            Operation::PostObject => self.take_form(request, route, info).await,
+            Operation::Preflight => {
+                Box::pin(cors::answer_preflight(&self.services, &route.target, request.headers())).await
+            }
+            Operation::PostObject => Box::pin(self.take_form(request, route, info)).await,
             _ => self.run(request, route, info).await,
         };
         let outcome = outcome.map_err(|error| if is_of_control { error.of_control() } else { error });

@@ -202,7 +202,7 @@ pub async fn secret_of(
 ) -> Result<Option<SecretKey>> {
     access::is_asked_with(&access_key);
     let looked_up = match token.filter(|_| access_key.starts_with(SESSION_KEY_PREFIX)) {
-        Some(token) => services.identity.session_credentials(&access_key, token).await,
+        Some(token) => Box::pin(services.identity.session_credentials(&access_key, token)).await,
         None => services.identity.credentials(&access_key).await,
     };
     secret_in(looked_up, found)

@@ -41,7 +41,7 @@ pub async fn admit(
     logging::note(&admission, &route.target);
     if let Some(guest) = &mut admission.guest {
         add_facts(guest, route, headers);
-        add_facts_of_upload(services, &admission.principal, guest, route).await?;
+        Box::pin(add_facts_of_upload(services, &admission.principal, guest, route)).await?;
         let guest = &*guest;
         let target = ask_target(route)?;
         match need_all(guest, actions, &target) {
@@ -50,7 +50,7 @@ pub async fn admit(
                 let is_forbidden = actions
                     .iter()
                     .any(|action| guest.is_denied(&PolicyRequest { action: *action, target: target.clone() }));
-                if is_forbidden || !is_initiator(services, &admission.principal, guest, route).await? {
+                if is_forbidden || !Box::pin(is_initiator(services, &admission.principal, guest, route)).await? {
                     return Err(denied);
                 }
             }

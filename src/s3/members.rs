@@ -3,6 +3,9 @@
 //! docs/s3/requests.md shows them all, and `tests/clients/test_request_members.py` compares them with Amazon's own model.
 //! Invariant: nothing is accepted and ignored. Document elements that are not listed are refused.
 
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
 use Treatment::{Done, Harmless, Only, Refused};
 use http::HeaderMap;
 
@@ -245,15 +248,19 @@ pub fn check_headers(operation: Operation, headers: &HeaderMap) -> Result<()> {
     Ok(())
 }
 
-fn treatment(operation: Operation, header: &str) -> Option<Treatment> {
-    let is_of = |(operations, names, _): &&Row| {
-        (operations.is_empty() || operations.contains(&operation)) && has_name(names, header)
-    };
-    HEADERS.iter().find(is_of).map(|(_, _, treatment)| *treatment)
-}
+/// The rows of each header, by its name in lower case. Every header of every request is looked up.
+static ROWS_OF_HEADERS: LazyLock<HashMap<String, Vec<&Row>>> = LazyLock::new(|| {
+    let mut rows: HashMap<String, Vec<&Row>> = HashMap::new();
+    for row in HEADERS {
+        row.1.split(' ').for_each(|name| rows.entry(name.to_ascii_lowercase()).or_default().push(row));
+    }
+    rows
+});
 
-fn has_name(names: &str, header: &str) -> bool {
-    names.split(' ').any(|name| name.eq_ignore_ascii_case(header))
+/// `header` is in lower case.
+fn treatment(operation: Operation, header: &str) -> Option<Treatment> {
+    let is_of = |(operations, ..): &&&Row| operations.is_empty() || operations.contains(&operation);
+    ROWS_OF_HEADERS.get(header)?.iter().find(is_of).map(|(_, _, treatment)| *treatment)
 }
 
 /// Returns whether any operation supports a parameter.

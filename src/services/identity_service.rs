@@ -70,7 +70,7 @@ impl IdentityService {
         if let Some(credentials) = self.cache.get(access_key, now) {
             return Ok(credentials);
         }
-        let credentials = self.look_up(access_key).await?;
+        let credentials = Box::pin(self.look_up(access_key)).await?;
         self.cache.put(now, access_key.to_owned(), credentials.clone());
         Ok(credentials)
     }

@@ -2,6 +2,7 @@
 //! one step, reads consistent snapshots, and commits changes.
 //! Invariant: no service reaches an owner's records without passing `authorize` here.
 
+use futures::future::BoxFuture;
 use onggi_cluster::client::bucket_steps::NewBucket;
 use onggi_cluster::client::user_removal::Removal;
 use onggi_cluster::id::{OwnerKey, UserId};
@@ -126,7 +127,9 @@ impl MetadataAccess {
         Q: Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> onggi_cluster::Result<T> + Send + 'static,
     {
         match self.read_bucket_of(principal.owner_key(), name, query).await {
-            Err(Error::Refused(Refusal::NoSuchBucket)) => Err(self.missing_bucket_error(principal, name).await),
+            Err(Error::Refused(Refusal::NoSuchBucket)) => {
+                Err(Box::pin(self.missing_bucket_error(principal, name)).await)
+            }
             read => read,
         }
     }
@@ -229,18 +232,21 @@ impl MetadataAccess {
         Ok(self.client.read_own_copy(query).await?)
     }
 
-    pub async fn commit(&self, owner: OwnerKey, change: OwnerChange) -> Result<Outcome> {
-        self.propose(Change::Owner { owner, change }).await
+    pub fn commit(&self, owner: OwnerKey, change: OwnerChange) -> BoxFuture<'_, Result<Outcome>> {
+        self.propose(Change::Owner { owner, change })
     }
 
-    pub async fn commit_system(&self, change: SystemChange) -> Result<Outcome> {
-        self.propose(Change::System(change)).await
+    pub fn commit_system(&self, change: SystemChange) -> BoxFuture<'_, Result<Outcome>> {
+        self.propose(Change::System(change))
     }
 
-    /// Commits a change after checking the length of its texts, whichever API they came through.
-    async fn propose(&self, change: Change) -> Result<Outcome> {
-        check_change(&change)?;
-        decided(self.client.commit(change).await?)
+    /// Commits a change after checking the length of its texts, whichever API they came through. Boxed, because a change
+    /// is large, and the future of each caller would hold it several times.
+    fn propose(&self, change: Change) -> BoxFuture<'_, Result<Outcome>> {
+        Box::pin(async move {
+            check_change(&change)?;
+            decided(self.client.commit(change).await?)
+        })
     }
 }
 

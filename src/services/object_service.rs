@@ -154,7 +154,7 @@ impl ObjectService {
         let expiry = lifecycle_service::of_written(rules, key.as_str(), &options.tags);
         let is_encrypted = options.is_encrypted || bucket.is_encrypted;
         let writer = self.metadata.blob_writer(&self.data, owner, is_encrypted, customer_key).await?;
-        let mut taken = body::take(body, writer, None).await?;
+        let mut taken = Box::pin(body::take(body, writer, None)).await?;
         let is_encrypted = taken.content.content.is_encrypted() && customer_key.is_none();
         if customer_key.is_some() {
             // The MD5 would tell everybody who may list the bucket whether they know the body.
@@ -175,7 +175,7 @@ impl ObjectService {
         };
         let written = match (of_version, options.event) {
             (None, _) if bucket_view::is_drive(&bucket) => {
-                self.drive_bucket(principal, owner, &bucket).put(put).await?
+                Box::pin(self.drive_bucket(principal, owner, &bucket).put(put)).await?
             }
             (None, EventKind::Put) => self.write(owner, OwnerChange::PutObject(put)).await?,
             (None, event) => self.write(owner, OwnerChange::PutObjectAs { event, put }).await?,
@@ -474,7 +474,8 @@ impl ObjectService {
     ) -> Result<Vec<Result<ObjectDeleted, Refusal>>> {
         let in_bucket = self.metadata.read_bucket(principal, bucket, |_, _, _| Ok(())).await?;
         if bucket_view::is_drive(&in_bucket.bucket) {
-            return self.drive_bucket(principal, in_bucket.owner, &in_bucket.bucket).delete_many(deletions).await;
+            return Box::pin(self.drive_bucket(principal, in_bucket.owner, &in_bucket.bucket).delete_many(deletions))
+                .await;
         }
         if deletions.is_empty() {
             return Ok(Vec::new());

@@ -163,14 +163,14 @@ impl PolicyService {
             return Ok(Admission { log, ..admission? });
         }
         let access = match &host {
-            Some(host) => match self.bucket_access(host, bucket).await {
+            Some(host) => match Box::pin(self.bucket_access(host, bucket)).await {
                 // A policy that an older release accepted but this one does not enforce admits nobody.
                 Err(Error::Refused(Refusal::NoSuchBucket) | Error::AccessDenied | Error::Policy(_)) => None,
                 access => Some(access?),
             },
             None => None,
         };
-        if sender.principal.is_none() && host.is_none() && !self.is_taken(bucket).await? {
+        if sender.principal.is_none() && host.is_none() && !Box::pin(self.is_taken(bucket)).await? {
             return Err(Error::Refused(Refusal::NoSuchBucket));
         }
         match (host, access, sender) {
@@ -189,7 +189,7 @@ impl PolicyService {
         if let Some(known) = self.of_owners.get(bucket.as_str(), now) {
             return Ok(Some(known));
         }
-        let access = match self.bucket_access(owner, bucket).await {
+        let access = match Box::pin(self.bucket_access(owner, bucket)).await {
             Ok(access) => Arc::new(access),
             // Policies that this release does not understand are older than those that restrict owners.
             Err(Error::Refused(Refusal::NoSuchBucket) | Error::AccessDenied | Error::Policy(_)) => return Ok(None),
@@ -216,6 +216,10 @@ impl PolicyService {
         if let Some(host) = self.hosts.get(bucket.as_str(), now) {
             return Ok(Some(host));
         }
+        Box::pin(self.look_up_host(bucket, now)).await
+    }
+
+    async fn look_up_host(&self, bucket: &BucketName, now: Instant) -> Result<Option<Arc<Principal>>> {
         let name = bucket.as_str().to_owned();
         let owner = self
             .metadata

@@ -10,6 +10,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use hmac::{Hmac, KeyInit, Mac};
+use onggi_storage_engine::env::Buffer;
 use onggi_storage_engine::format::Level;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use sha2::Sha256;
@@ -175,27 +176,25 @@ impl Opener {
     /// Returns the plain bytes of the range in the segments that end in this piece, which may be none.
     pub fn open(&mut self, piece: Bytes) -> Result<Bytes> {
         let first = self.segment * SEGMENT_BYTES;
-        let (mut plain, mut opened, mut rest) = (std::mem::take(&mut self.partial), 0, &piece[..]);
-        plain.reserve_exact(rest.len());
+        let (mut plain, mut opened, mut rest) = (Buffer::new(self.partial.len() + piece.len()), 0, &piece[..]);
+        let mut filled = self.partial.len();
+        plain[..filled].copy_from_slice(&self.partial);
         while !rest.is_empty() {
             let left = self.bytes.saturating_sub(self.segment * SEGMENT_BYTES);
             let end = opened + (left.min(SEGMENT_BYTES) + TAG_BYTES) as usize;
-            let (now, later) = rest.split_at(rest.len().min(end - plain.len()));
-            plain.extend_from_slice(now);
-            rest = later;
-            if plain.len() == end {
+            let (now, later) = rest.split_at(rest.len().min(end - filled));
+            plain[filled..][..now.len()].copy_from_slice(now);
+            (filled, rest) = (filled + now.len(), later);
+            if filled == end {
                 let nonce = nonce(self.segment, left <= SEGMENT_BYTES);
-                let segment = self.key.open_in_place(nonce, Aad::empty(), &mut plain[opened..]);
+                let segment = self.key.open_in_place(nonce, Aad::empty(), &mut plain[opened..end]);
                 opened += segment.map_err(|_| forged(self.segment))?.len();
-                plain.truncate(opened);
+                filled = opened;
                 self.segment += 1;
             }
         }
-        if opened == 0 {
-            self.partial = plain;
-            return Ok(Bytes::new());
-        }
-        self.partial = plain.split_off(opened);
+        self.partial.clear();
+        self.partial.extend_from_slice(&plain[opened..filled]);
         let at = |offset: u64| offset.saturating_sub(first).min(opened as u64) as usize;
         Ok(Bytes::from_owner(Opened { plain, _stored: piece }).slice(at(self.range.start)..at(self.range.end)))
     }
@@ -208,7 +207,7 @@ fn forged(segment: u64) -> Error {
 
 /// Plain bytes that keep their stored piece, and with it its share of the memory that readers may use.
 struct Opened {
-    plain: Vec<u8>,
+    plain: Buffer,
     _stored: Bytes,
 }
 

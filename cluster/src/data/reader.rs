@@ -2,6 +2,7 @@
 //! Owns: the size of the pieces, and the memory for reading ahead that all readers of the node share.
 //! Does not own: which replica the bytes come from, and their verification (`replica_reads`).
 
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -11,13 +12,12 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{self, FuturesUnordered};
 use futures::{Stream, StreamExt};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::JoinHandle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::data::code;
 use crate::data::replica_reads::ReplicaReads;
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::{BlobId, NodeId};
+use crate::id::{BlobId, ChunkId, NodeId};
 use crate::metadata::object::Content;
 
 pub type ContentStream = Pin<Box<dyn Stream<Item = Result<Bytes>> + Send>>;
@@ -33,6 +33,9 @@ const SMALL_PIECE_BYTES: u64 = 32 * 1024;
 /// thousand slow readers hold this and two small pieces each.
 const LARGE_PIECES_MAX: usize = 32;
 
+/// Permits that are left to readers which have no piece ahead yet.
+const LARGE_PIECES_RESERVED: usize = 8;
+
 /// The permits for large pieces. Cheap to clone.
 #[derive(Clone)]
 pub struct ReadBudget(Arc<Semaphore>);
@@ -44,6 +47,12 @@ impl ReadBudget {
 
     fn try_large_piece(&self) -> Option<OwnedSemaphorePermit> {
         self.0.clone().try_acquire_owned().ok()
+    }
+
+    /// Returns permits for pieces that a reader can do without.
+    fn try_more_pieces(&self, pieces: usize) -> Option<OwnedSemaphorePermit> {
+        let is_spare = self.0.available_permits() >= pieces + LARGE_PIECES_RESERVED;
+        is_spare.then(|| self.0.clone().try_acquire_many_owned(pieces as u32).ok()).flatten()
     }
 }
 
@@ -73,7 +82,7 @@ pub(super) fn read(
                 bytes,
                 next: range.start,
                 end: range.end,
-                ahead: None,
+                started: VecDeque::new(),
             };
             Box::pin(stream::unfold(read, BlobRead::next_piece))
         }
@@ -103,43 +112,55 @@ struct BlobRead {
     bytes: u64,
     next: u64,
     end: u64,
-    /// At most one piece is read ahead.
-    ahead: Option<Piece>,
+    /// The pieces before `next` that the stream has not returned yet.
+    started: VecDeque<Piece>,
 }
 
 struct Piece {
     bytes: u64,
-    read: JoinHandle<Result<Bytes>>,
+    read: oneshot::Receiver<Result<Bytes>>,
     permit: Option<OwnedSemaphorePermit>,
 }
 
 impl BlobRead {
     async fn next_piece(mut self) -> Option<(Result<Bytes>, Self)> {
-        let piece = match self.ahead.take() {
-            Some(piece) => piece,
-            None if self.next >= self.end => return None,
-            None => {
-                let permit = self.budget.try_large_piece();
-                self.start_piece(permit)
-            }
-        };
-        if self.next < self.end
-            && let Some(permit) = self.budget.try_large_piece()
-        {
-            self.ahead = Some(self.start_piece(Some(permit)));
-        }
-        let result = piece.finish().await;
+        // One piece ahead for each data shard, so that all their disks work at the same time.
+        while self.next < self.end && self.started.len() <= usize::from(self.data_shards) && self.start_next() {}
+        let result = self.started.pop_front()?.finish().await;
         if result.is_err() {
             // The stream ends after an error.
-            (self.next, self.ahead) = (self.end, None);
+            self.next = self.end;
+            self.started.clear();
         }
         Some((result, self))
     }
 
-    fn start_piece(&mut self, permit: Option<OwnedSemaphorePermit>) -> Piece {
-        let (number, offset) = (self.next / self.chunk_bytes, self.next % self.chunk_bytes);
+    /// Returns `false` if there is no memory to read further ahead.
+    fn start_next(&mut self) -> bool {
+        if self.start_rows() {
+            return true;
+        }
+        let permit = match self.started.len() {
+            0 | 1 => self.budget.try_large_piece(),
+            _ => self.budget.try_more_pieces(1),
+        };
+        let starts = permit.is_some() || self.started.is_empty();
+        if starts {
+            self.start_piece(permit);
+        }
+        starts
+    }
+
+    /// Returns the chunk that `next` is in, and its size.
+    fn next_chunk(&self) -> (ChunkId, u32) {
+        let number = self.next / self.chunk_bytes;
+        // The chunk number fits, because a blob with more than u32::MAX chunks cannot be written (`BlobWriter`).
+        (self.blob.chunk(number as u32), self.chunk_bytes.min(self.bytes - number * self.chunk_bytes) as u32)
+    }
+
+    fn start_piece(&mut self, permit: Option<OwnedSemaphorePermit>) {
+        let ((chunk, whole), offset) = (self.next_chunk(), self.next % self.chunk_bytes);
         let piece_bytes = if permit.is_some() { PIECE_BYTES } else { SMALL_PIECE_BYTES };
-        let whole = self.chunk_bytes.min(self.bytes - number * self.chunk_bytes) as u32;
         // Pieces end at multiples of their size in a shard, so that only the first one may begin inside a block, and none
         // is joined from two shards.
         let shard_bytes = u64::from(code::shard_bytes(whole, self.data_shards));
@@ -147,11 +168,57 @@ impl BlobRead {
         let to_boundary = (piece_bytes - in_shard % piece_bytes).min(shard_bytes - in_shard);
         let bytes = to_boundary.min(u64::from(whole) - offset).min(self.end - self.next);
         self.next += bytes;
-        // The chunk number fits, because a blob with more than u32::MAX chunks cannot be written (`BlobWriter`).
-        let id = self.blob.chunk(number as u32);
         let range = offset as u32..(offset + bytes) as u32;
-        let replicas = self.replicas.clone();
-        Piece { bytes, read: tokio::spawn(async move { replicas.chunk(id, whole, range).await }), permit }
+        let (replicas, (sender, read)) = (self.replicas.clone(), oneshot::channel());
+        tokio::spawn(async move { sender.send(replicas.chunk(chunk, whole, range).await) });
+        self.started.push_back(Piece { bytes, read, permit });
+    }
+
+    /// Starts a whole chunk that lacks a data shard. A *row*, the same range of each shard, is then read once, and not
+    /// again to restore that shard. Returns `false` if the next piece is to be read by itself.
+    fn start_rows(&mut self) -> bool {
+        let (chunk, whole) = self.next_chunk();
+        let is_whole = self.next.is_multiple_of(self.chunk_bytes) && self.end - self.next >= u64::from(whole);
+        if self.data_shards == 1 || !is_whole || !self.replicas.lacks_data_shard(self.blob) {
+            return false;
+        }
+        let shard_bytes = code::shard_bytes(whole, self.data_shards);
+        let starts = (0..shard_bytes).step_by(PIECE_BYTES as usize);
+        let Some(mut permits) = self.budget.try_more_pieces(starts.len() * usize::from(self.data_shards)) else {
+            return false;
+        };
+        let mut pieces = Vec::new();
+        for start in starts {
+            let range = start..shard_bytes.min(start + PIECE_BYTES as u32);
+            let mut senders = Vec::new();
+            for offset in (0..u32::from(self.data_shards)).map(|shard| shard * shard_bytes + start) {
+                // The last shards end with zeros.
+                let bytes = (range.end - start).min(whole.saturating_sub(offset));
+                let (sender, read) = oneshot::channel();
+                senders.push((sender, bytes as usize));
+                pieces.push((offset, Piece { bytes: bytes.into(), read, permit: permits.split(1) }));
+            }
+            let replicas = self.replicas.clone();
+            tokio::spawn(async move { hand_out(replicas.row(chunk, range).await, senders) });
+        }
+        pieces.sort_by_key(|(offset, _)| *offset);
+        self.started.extend(pieces.into_iter().map(|(_, piece)| piece).filter(|piece| piece.bytes > 0));
+        self.next += u64::from(whole);
+        true
+    }
+}
+
+/// Sends each piece its bytes of a row. The first one gets an error, which ends the stream before the others.
+fn hand_out(row: Result<Vec<Bytes>>, mut pieces: Vec<(oneshot::Sender<Result<Bytes>>, usize)>) {
+    // A piece is gone if its stream was dropped.
+    match row {
+        Ok(shards) => {
+            for ((piece, bytes), mut shard) in pieces.into_iter().zip(shards) {
+                shard.truncate(bytes);
+                let _ = piece.send(Ok(shard));
+            }
+        }
+        Err(error) => drop(pieces.swap_remove(0).0.send(Err(error))),
     }
 }
 

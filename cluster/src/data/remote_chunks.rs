@@ -45,6 +45,11 @@ impl RemoteChunks {
         self.peers.is_up(node)
     }
 
+    /// Returns whether the node is another disk of this process, and in use.
+    pub fn is_neighbour(&self, node: NodeId) -> bool {
+        self.peers.way_to(node) == Way::Process && self.is_up(node)
+    }
+
     pub fn round_trip(&self, node: NodeId) -> Option<Duration> {
         self.peers.round_trip(node)
     }

@@ -79,7 +79,10 @@ impl ReplicaReads {
             return Ok(inner.chunks.read(chunk, range).await?);
         }
         let piece = ChunkPiece::of_range(chunk, range.clone());
-        let attempts = inner.attempts(&set, |node| inner.chunk_at(node, chunk, range.clone(), piece.clone()));
+        let mut attempts = inner.attempts(&set, |node| inner.chunk_at(node, chunk, range.clone(), piece.clone()));
+        let is_here = |attempt: &&Attempt<Bytes>| attempt.node == inner.node || inner.remote.is_neighbour(attempt.node);
+        let here = attempts.iter().take_while(is_here).count();
+        share_among_disks(&mut attempts[..here], chunk.blob());
         match inner.first_good(attempts).await {
             Ok((bytes, from, faults)) => {
                 if from != inner.node {
@@ -102,6 +105,18 @@ impl ReplicaReads {
     pub fn data_shards(&self, blob: BlobId) -> u8 {
         // A volume that is not known is reported by the read.
         self.inner.replicas.borrow().set_of_blob(blob).map_or(1, |set| set.data_shards.max(1))
+    }
+
+    /// Returns whether a node with a data shard of the blob is down.
+    pub fn lacks_data_shard(&self, blob: BlobId) -> bool {
+        let Ok(set) = self.inner.replicas.borrow().set_of_blob(blob) else { return false };
+        set.voters.iter().take(set.data_shards.into()).any(|node| !self.inner.is_up(*node))
+    }
+
+    /// Returns the same verified range of all data shards of a chunk.
+    pub async fn row(&self, chunk: ChunkId, range: Range<u32>) -> Result<Vec<Bytes>> {
+        let set = self.inner.replicas.borrow().set_of_blob(chunk.blob())?;
+        self.inner.read_row(set, chunk, range).await
     }
 
     /// Returns the payload of a small object.
@@ -167,6 +182,13 @@ impl Sources {
     }
 }
 
+/// Lets all disks of this machine serve reads. A blob always comes from the same one, so it is cached once.
+fn share_among_disks<T>(disks: &mut [T], blob: BlobId) {
+    if disks.len() > 1 {
+        disks.rotate_left(crc32fast::hash(blob.as_bytes()) as usize % disks.len());
+    }
+}
+
 async fn inline_here(metadata: MetadataStore, blob: BlobId) -> Result<Bytes> {
     let gone = || Error::new(ErrorKind::NotFound, format!("inline payload {blob:?} is not on this node"));
     metadata.inline_payload(blob).await?.ok_or_else(gone)
@@ -209,9 +231,20 @@ mod replica_reads_test;
 #[cfg(test)]
 mod tests {
     use crate::data::replica_map::{Holder, ReplicaSet};
-    use crate::data::replica_reads::verdict;
+    use crate::data::replica_reads::{share_among_disks, verdict};
     use crate::error::ErrorKind::{Corrupt, Internal, NotFound, OutcomeUnknown, Unavailable};
-    use crate::id::{GroupId, NodeId, VolumeId};
+    use crate::id::{BlobId, GroupId, NodeId, OwnerKey, VolumeId};
+
+    #[test]
+    fn each_disk_is_first_for_its_share_of_the_blobs() {
+        let mut firsts = [0; 2];
+        for number in 0..1000 {
+            let mut disks = [0, 1];
+            share_among_disks(&mut disks, BlobId::in_volume(OwnerKey(1), 5000 + number / 7, VolumeId(3), number));
+            firsts[disks[0]] += 1;
+        }
+        assert!(firsts.iter().all(|count| *count > 400), "{firsts:?}");
+    }
 
     #[test]
     fn gone_is_what_a_majority_does_not_have() {

@@ -21,7 +21,35 @@ pub async fn restore(
     nodes: Vec<NodeId>,
     read: impl Fn(NodeId, u8) -> BoxFuture<'static, Result<Bytes>>,
 ) -> Result<Bytes> {
-    let mut waiting = others(set, wanted, &nodes).into_iter().map(|(node, shard)| {
+    let mut places = places(set, &nodes);
+    places.retain(|(_, shard)| *shard != wanted);
+    computed(gather(set, places, read).await?, set.data_shards, wanted).await
+}
+
+/// Like `restore`, but returns that part of all data shards, and reads no shard twice.
+pub async fn restore_row(
+    set: &ReplicaSet,
+    nodes: Vec<NodeId>,
+    read: impl Fn(NodeId, u8) -> BoxFuture<'static, Result<Bytes>>,
+) -> Result<Vec<Bytes>> {
+    let found = gather(set, places(set, &nodes), read).await?;
+    let mut row = Vec::with_capacity(found.len());
+    for wanted in 0..set.data_shards {
+        row.push(match found.iter().find(|(shard, _)| *shard == wanted) {
+            Some((_, bytes)) => bytes.clone(),
+            None => computed(found.clone(), set.data_shards, wanted).await?,
+        });
+    }
+    Ok(row)
+}
+
+/// Returns as many shards as there are data shards, from the first places that have theirs.
+async fn gather(
+    set: &ReplicaSet,
+    places: Vec<(NodeId, u8)>,
+    read: impl Fn(NodeId, u8) -> BoxFuture<'static, Result<Bytes>>,
+) -> Result<Vec<(u8, Bytes)>> {
+    let mut waiting = places.into_iter().map(|(node, shard)| {
         let read = read(node, shard);
         async move { (shard, read.await) }
     });
@@ -42,19 +70,22 @@ pub async fn restore(
             }
         }
     }
+    Ok(found)
+}
+
+async fn computed(found: Vec<(u8, Bytes)>, data_shards: u8, wanted: u8) -> Result<Bytes> {
     // A large shard takes a millisecond, for which small requests must not wait.
-    let data_shards = set.data_shards;
     let restored = blocking::run("restore a shard", move || Ok(code::restore(&found, data_shards, wanted))).await?;
     restored.map(Into::into).ok_or_else(|| Error::new(ErrorKind::Corrupt, "the shards of a chunk do not match"))
 }
 
-/// Returns the other shards in the order of their nodes.
-fn others(set: &ReplicaSet, wanted: u8, nodes: &[NodeId]) -> Vec<(NodeId, u8)> {
-    let places = (0..).zip(&set.voters).filter(|(shard, _)| *shard != wanted);
+/// Returns the shards in the order of their nodes.
+fn places(set: &ReplicaSet, nodes: &[NodeId]) -> Vec<(NodeId, u8)> {
     let rank = |node: &NodeId| nodes.iter().position(|other| other == node);
-    let mut others: Vec<_> = places.filter_map(|(shard, node)| Some((rank(node)?, *node, shard))).collect();
-    others.sort_unstable();
-    others.into_iter().map(|(_, node, shard)| (node, shard)).collect()
+    let ranked = (0..).zip(&set.voters).filter_map(|(shard, node)| Some((rank(node)?, *node, shard)));
+    let mut places: Vec<_> = ranked.collect();
+    places.sort_unstable();
+    places.into_iter().map(|(_, node, shard)| (node, shard)).collect()
 }
 
 /// A node that did not answer may have the shard.

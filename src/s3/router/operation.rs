@@ -4,6 +4,7 @@
 
 use Marker::{CopySource, ElsewhereOnly, Form, ListType2, Plain, Query, QueryWith, TagsByArn};
 use Support::{AlwaysEmpty, Enforced, NotImplemented};
+use futures::future::BoxFuture;
 
 use crate::s3::bucket::{
     self, access, acl, cors, encryption, lifecycle, logging, notification, replication, tagging, versioning, website,
@@ -110,11 +111,11 @@ macro_rules! operations {
             }
 
             /// Runs the operation of an authenticated principal. PostObject and Preflight are handled elsewhere, because
-            /// they authenticate differently.
-            pub async fn run(self, services: &Services, request: Request) -> Result<Reply> {
+            /// they authenticate differently. Each future is boxed, so that no request moves that of the largest operation.
+            pub fn run(self, services: &Services, request: Request) -> BoxFuture<'_, Result<Reply>> {
                 match self {
-                    $($(Operation::$name => $run(services, request).await,)?)*
-                    unsupported => answer_unsupported(services, unsupported, request).await,
+                    $($(Operation::$name => Box::pin($run(services, request)),)?)*
+                    unsupported => Box::pin(answer_unsupported(services, unsupported, request)),
                 }
             }
         }

@@ -6,10 +6,11 @@ use std::ops::{Deref, DerefMut};
 
 use parking_lot::Mutex;
 
-/// Size of the buffers that are kept. Others are allocated each time.
-pub const BUFFER_BYTES: usize = 1 << 20;
+/// Size of the buffers that are kept; others are allocated each time. A piece of 1 MiB fits with its checksums and the
+/// rest of its first and last pages, or with the beginning of an encrypted segment.
+pub const BUFFER_BYTES: usize = (1 << 20) + (64 << 10);
 
-/// 32 MiB, as much as the readers of a node use at the same time.
+/// As many as the readers of a node use at the same time.
 const KEPT_MAX: usize = 32;
 
 /// Direct writes need memory that begins at a page.
@@ -36,7 +37,7 @@ impl Buffer {
 
 /// Smaller buffers are cheap to allocate, and would take the place of a large one.
 fn is_kept(bytes: usize) -> bool {
-    (BUFFER_BYTES / 4..=BUFFER_BYTES).contains(&bytes)
+    (256 << 10..=BUFFER_BYTES).contains(&bytes)
 }
 
 impl Deref for Buffer {

@@ -113,6 +113,31 @@ async fn three_disks_take_the_shards_of_five_and_one_of_them_may_fail() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn with_disks_away_each_shard_is_still_read_once() {
+    for away in [&[1][..], &[3], &[2, 3], &[2, 4]] {
+        let nodes = TestNodes::start(6, 3).await;
+        nodes.set_shards(3, &[1, 2, 3, 4, 5], &[1, 2, 3, 4, 5]);
+        // The last chunk has one byte, so two of its shards are only zeros.
+        let body = body(3 * CHUNK_BYTES as usize + 1, 1);
+        let content = nodes.node(6).put(&body).await.expect("is stored");
+        for shard in 0..5 {
+            let (node, part) = (nodes.node(u64::from(shard) + 1), layout_of(&content).part(Some(shard), 3));
+            until("it has its shard", async || node.stored(part.blob).await.len() as u64 == part.bytes).await;
+        }
+        away.iter().for_each(|id| nodes.network.stop(NodeId(*id)));
+        let reads = || nodes.all().map(|node| node.engine.chunk_store().status().reads).sum::<u64>();
+        let before = reads();
+        assert_eq!(read_all(nodes.node(6), &content).await, Ok(body.clone()), "without {away:?}");
+        assert_eq!(reads() - before, 4 * 3, "without {away:?}");
+        let inside = nodes.node(6).read(&content, 5..content.bytes - 5).await.expect("reads");
+        assert_eq!(inside, body[5..body.len() - 5], "without {away:?}");
+
+        (1..=3).for_each(|id| nodes.network.stop(NodeId(id)));
+        assert_eq!(read_all(nodes.node(6), &content).await, Err(ErrorKind::Unavailable));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn any_range_comes_from_any_node() {
     let nodes = TestNodes::start(4, 3).await;
     let (content, body) = stored(&nodes).await;

@@ -44,12 +44,24 @@ impl Sources {
         Ok(if pieces.len() == 1 { pieces.remove(0) } else { pieces.concat().into() })
     }
 
+    /// Returns the same range of all data shards of a chunk.
+    pub(super) async fn read_row(&self, set: Arc<ReplicaSet>, chunk: ChunkId, range: Range<u32>) -> Result<Vec<Bytes>> {
+        // Data shards stay before parity, which would have to be computed with.
+        let mut nodes = set.voters.clone();
+        nodes.sort_by_key(|node| !self.is_up(*node));
+        let columns = Columns { set, chunk, range };
+        shards::restore_row(&columns.set, nodes, |node, shard| self.shard_at(&columns, node, shard)).await
+    }
+
+    pub(super) fn is_up(&self, node: NodeId) -> bool {
+        node == self.node || self.remote.is_up(node)
+    }
+
     async fn shard(self: &Arc<Self>, columns: Columns, number: u8) -> Result<Bytes> {
         let node = columns.set.voters.get(usize::from(number)).copied();
         let node = node.ok_or_else(|| Error::new(ErrorKind::Corrupt, format!("there is no shard {number}")))?;
         let restored = Attempt { node, work: self.clone().restore(columns.clone(), number) };
-        let is_up = node == self.node || self.remote.is_up(node);
-        let direct = is_up.then(|| Attempt { node, work: self.shard_at(&columns, node, number) });
+        let direct = self.is_up(node).then(|| Attempt { node, work: self.shard_at(&columns, node, number) });
         match self.first_good(direct.into_iter().chain([restored]).collect()).await {
             Ok((bytes, _, faults)) => {
                 let is_bad = |kind| matches!(kind, ErrorKind::NotFound | ErrorKind::Corrupt);
