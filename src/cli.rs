@@ -9,6 +9,7 @@ mod admin;
 mod bucket;
 mod cluster;
 mod drive;
+mod encryption_key;
 mod group;
 mod https;
 mod key;

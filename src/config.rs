@@ -9,6 +9,7 @@ pub mod gateway;
 pub mod node;
 pub mod notifications;
 pub mod observability;
+pub mod oidc;
 pub mod reference;
 pub mod regions;
 pub mod s3;
@@ -17,6 +18,7 @@ pub mod setting;
 mod source;
 pub mod storage;
 pub mod tls;
+pub mod vault;
 pub mod web;
 
 use std::path::{Path, PathBuf};
@@ -27,12 +29,14 @@ use crate::config::gateway::GatewayConfig;
 use crate::config::node::NodeConfig;
 use crate::config::notifications::NotificationsConfig;
 use crate::config::observability::ObservabilityConfig;
+use crate::config::oidc::OidcConfig;
 use crate::config::regions::RegionsConfig;
 use crate::config::s3::S3Config;
 use crate::config::section::{Key, Section};
 use crate::config::source::{Assignment, DEFAULT_FILE, Source};
 use crate::config::storage::StorageConfig;
 use crate::config::tls::TlsConfig;
+use crate::config::vault::VaultConfig;
 use crate::config::web::WebConfig;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -47,6 +51,8 @@ pub struct Config {
     pub drive: DriveConfig,
     pub regions: RegionsConfig,
     pub notifications: NotificationsConfig,
+    pub oidc: OidcConfig,
+    pub vault: VaultConfig,
     pub observability: ObservabilityConfig,
 }
 
@@ -113,6 +119,8 @@ impl Config {
             self.drive.settings(),
             self.regions.settings(),
             self.notifications.settings(),
+            self.oidc.settings(),
+            self.vault.settings(),
             self.observability.settings(),
         ]
         .concat()
@@ -138,6 +146,8 @@ impl Config {
             DriveConfig::NAME => self.drive.set(key, text),
             RegionsConfig::NAME => self.regions.set(key, text),
             NotificationsConfig::NAME => self.notifications.set(key, text),
+            OidcConfig::NAME => self.oidc.set(key, text),
+            VaultConfig::NAME => self.vault.set(key, text),
             ObservabilityConfig::NAME => self.observability.set(key, text),
             _ => None,
         };
@@ -154,6 +164,8 @@ impl Config {
             self.gateway.problems(),
             self.storage.problems(),
             self.cluster.problems(),
+            self.oidc.problems(),
+            self.vault.problems(),
             self.same_address_twice(),
             self.missing_trusted_proxies(),
         ]

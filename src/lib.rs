@@ -19,6 +19,7 @@ pub mod webhooks;
 pub mod admission;
 pub mod config;
 pub mod observability;
+pub mod outside;
 mod percent;
 mod private_file;
 mod root_credentials;

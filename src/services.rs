@@ -8,8 +8,8 @@ pub mod account_service;
 pub mod bucket_policy;
 pub mod bucket_service;
 pub mod cluster_service;
-pub mod customer_key;
 pub mod drive;
+pub mod encryption;
 pub mod error;
 pub mod handover_service;
 pub mod identity_service;
@@ -24,6 +24,7 @@ pub mod policy_service;
 pub mod region_service;
 pub mod replication_service;
 pub mod share_service;
+pub mod single_sign_on;
 
 mod body;
 mod bucket_view;
@@ -46,11 +47,15 @@ pub use name::{BucketName, ObjectKey, ObjectTarget};
 pub use principal::Secret;
 pub use principal::{Principal, account_id, iam_arn, parse_account_id};
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use access_logs::AccessLogService;
 use account_service::AccountService;
 use bucket_service::BucketService;
 use cluster_service::ClusterService;
 use drive::DriveService;
+use encryption::EncryptionService;
 use handover_service::HandoverService;
 use identity_service::IdentityService;
 use lifecycle_service::LifecycleService;
@@ -60,13 +65,16 @@ use multipart_service::MultipartService;
 use notification_service::NotificationService;
 use object_lock_service::ObjectLockService;
 use object_service::ObjectService;
+use onggi_cluster::key_ring::{KeyRing, KeyService};
 use onggi_cluster::membership::Membership;
+use onggi_cluster::metadata::secret_box::SecretBox;
 use onggi_cluster::{DataClient, MetadataClient};
 use outbox_service::OutboxService;
 use policy_service::PolicyService;
 use region_service::RegionService;
 use replication_service::ReplicationService;
 use share_service::{ShareKey, ShareService};
+use single_sign_on::{SingleSignOn, SingleSignOnOptions};
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -89,13 +97,32 @@ pub struct Services {
     pub regions: RegionService,
     pub drive: DriveService,
     pub shares: ShareService,
+    pub encryption: EncryptionService,
+    pub single_sign_on: SingleSignOn,
+}
+
+/// What an operator has set.
+#[derive(Clone, Default)]
+pub struct ServiceOptions {
+    pub key_service: Option<Arc<dyn KeyService>>,
+    pub single_sign_on: SingleSignOnOptions,
+    /// The length of a day for new lifecycle rules, in tests.
+    pub lifecycle_day: Option<Duration>,
 }
 
 impl Services {
     /// `master_key` is the cluster's. It protects the secrets of access keys and the tokens of share links.
-    pub fn new(metadata: MetadataClient, data: DataClient, master_key: &[u8; 32], membership: Membership) -> Self {
+    pub fn new(
+        metadata: MetadataClient,
+        data: DataClient,
+        master_key: &[u8; 32],
+        membership: Membership,
+        options: ServiceOptions,
+    ) -> Self {
+        let keys = KeyRing::new(metadata.clone(), Arc::new(SecretBox::new(master_key)), options.key_service);
         let metadata = MetadataAccess::new(metadata);
-        let objects = ObjectService::new(metadata.clone(), data.clone());
+        let encryption = EncryptionService::new(metadata.clone(), keys);
+        let objects = ObjectService::new(metadata.clone(), data.clone(), encryption.clone());
         let drive = DriveService::new(metadata.clone(), data.clone());
         let accounts = AccountService::new(metadata.clone());
         let identity = IdentityService::new(metadata.clone(), master_key, accounts.clone());
@@ -106,14 +133,16 @@ impl Services {
             shares: ShareService::new(drive.clone(), accounts.clone(), metadata.clone(), ShareKey::derive(master_key)),
             handovers: HandoverService::new(drive.clone(), buckets.clone(), identity.clone()),
             drive,
-            multipart: MultipartService::new(metadata.clone(), data, objects.clone()),
+            multipart: MultipartService::new(metadata.clone(), data, objects.clone(), encryption.clone()),
+            encryption,
+            single_sign_on: SingleSignOn::new(options.single_sign_on, metadata.clone(), identity.clone(), master_key),
             object_locks: ObjectLockService::new(metadata.clone(), objects.clone()),
             objects,
             buckets,
             policies,
             outboxes: OutboxService::new(metadata.clone()),
             replication: ReplicationService::new(metadata.clone()),
-            lifecycle: LifecycleService::new(metadata.clone()),
+            lifecycle: LifecycleService::new(metadata.clone(), options.lifecycle_day),
             notifications: NotificationService::new(metadata.clone(), master_key),
             listing: ListingService::new(metadata.clone()),
             accounts,

@@ -2,8 +2,6 @@
 //! Owns: which addresses are allowed, and which responses count as delivered. Does not own: the choice of events and
 //! their retries (the sender).
 
-use std::error::Error as StdError;
-use std::iter::successors;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -20,11 +18,11 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use onggi_cluster::metadata::notification::NotificationTargetRecord;
 use onggi_cluster::notification::{DeliveryError, Event, NotificationLink};
 use onggi_cluster::{Error, ErrorKind, Result};
-use rustls::{ClientConfig, RootCertStore};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tower_service::Service;
 
+use crate::outside::{client_tls, root_cause};
 use crate::region_api::Endpoints;
 use crate::s3::event_message::event_message;
 use crate::services::BoxError;
@@ -65,11 +63,11 @@ impl Webhooks {
 
     async fn post(&self, target: &NotificationTargetRecord, event: &Event) -> Result<(), DeliveryError> {
         let request = self.request(target, event).map_err(|error| DeliveryError::Refused(error.to_string()))?;
-        let answer = self.http.request(request).await.map_err(|error| {
-            // The outermost error only says "connect", so report the root cause.
-            let cause = successors(Some(&error as &dyn StdError), |error| (**error).source()).last();
-            DeliveryError::Unavailable { why: cause.map_or_else(String::new, ToString::to_string), rest: None }
-        })?;
+        let answer = self
+            .http
+            .request(request)
+            .await
+            .map_err(|error| DeliveryError::Unavailable { why: root_cause(&error), rest: None })?;
         judge(answer.status(), answer.headers())
     }
 
@@ -132,12 +130,7 @@ impl NotificationLink for Webhooks {
 }
 
 fn connector(endpoints: Endpoints) -> anyhow::Result<Bounded> {
-    let mut roots = RootCertStore::empty();
-    // Invalid certificates are skipped. A target that needs one of them then fails with a TLS error.
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let tls = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let tls = tls.context("cannot set up TLS for webhooks")?.with_root_certificates(roots).with_no_client_auth();
+    let tls = client_tls(None).context("cannot set up TLS for webhooks")?;
     let builder = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1();
     Ok(Bounded(builder.wrap_connector(Connector { endpoints })))
 }

@@ -13,7 +13,7 @@ struct Source {
 }
 
 /// Each layer of the root crate, with the layers that it must not name (docs/internals/architecture.md).
-const LAYERS: [(&str, &[&str]); 8] = [
+const LAYERS: [(&str, &[&str]); 9] = [
     ("gateway", &["node", "cli"]),
     ("s3", &["gateway", "admin", "node", "cli"]),
     ("admin", &["gateway", "node", "cli"]),
@@ -21,11 +21,12 @@ const LAYERS: [(&str, &[&str]); 8] = [
     ("region_api", &["gateway", "s3", "admin", "files", "node", "cli"]),
     ("services", &["gateway", "region_api", "s3", "admin", "files", "node", "cli"]),
     ("config", &["gateway", "s3", "admin", "files", "services", "node", "cli"]),
+    ("outside", &["gateway", "s3", "admin", "files", "services", "node", "cli"]),
     ("observability", &["gateway", "s3", "admin", "files", "services", "node", "cli"]),
 ];
 
 /// The layers of the cluster crate, from the lowest to the highest. Each may name those before it only.
-const CLUSTER_LAYERS: [&str; 13] = [
+const CLUSTER_LAYERS: [&str; 14] = [
     "blocking",
     "store_view",
     "format_level",
@@ -33,6 +34,7 @@ const CLUSTER_LAYERS: [&str; 13] = [
     "data",
     "raft",
     "client",
+    "key_ring",
     "placement",
     "membership",
     "recovery",

@@ -6,6 +6,7 @@ mod cluster;
 pub mod data;
 mod format_level;
 pub mod keepers;
+pub mod key_ring;
 pub mod membership;
 pub mod notification;
 pub mod peer;

@@ -336,3 +336,38 @@ pub struct Scrub {
     pub bytes: u64,
     pub errors: u64,
 }
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct CreateEncryptionKey {
+    pub name: String,
+    /// The only user whose buckets may use it.
+    #[serde(default)]
+    pub user: Option<String>,
+    /// The key of Vault's transit engine that wraps it, instead of the master key.
+    #[serde(default)]
+    pub vault_key: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct UpdateEncryptionKey {
+    pub enabled: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EncryptionKey {
+    pub name: String,
+    pub enabled: bool,
+    /// The account number, if the user was deleted.
+    pub user: Option<String>,
+    pub vault_key: Option<String>,
+    pub versions: usize,
+    pub created_ms: u64,
+    pub rotated_ms: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EncryptionKeys {
+    pub keys: Vec<EncryptionKey>,
+}

@@ -1,6 +1,7 @@
 //! Operations of the admin API, by subject. Each reads the request, calls one service and writes the answer.
 
 pub(crate) mod buckets;
+pub(crate) mod encryption_keys;
 pub(crate) mod groups;
 pub(crate) mod keys;
 pub(crate) mod nodes;

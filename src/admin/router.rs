@@ -14,6 +14,7 @@ use crate::admin::auth::{SIGNING_SERVICE, require_admin};
 use crate::admin::error::{AdminError, Result};
 use crate::admin::message::{Scrub, Status};
 use crate::admin::operations::buckets::{create_bucket, delete_bucket, list_buckets, update_bucket};
+use crate::admin::operations::encryption_keys;
 use crate::admin::operations::groups::{list_groups, split_group};
 use crate::admin::operations::keys::{create_key, delete_key, list_keys, update_key};
 use crate::admin::operations::nodes::{
@@ -80,6 +81,9 @@ impl AdminApi {
             .route(&path("/users/{name}/handover"), post(hand_over))
             .route(&path("/users/{name}/keys"), get(list_keys).post(create_key))
             .route(&path("/keys/{access_key}"), delete(delete_key).patch(update_key))
+            .route(&path("/encryption-keys"), get(encryption_keys::list).post(encryption_keys::create))
+            .route(&path("/encryption-keys/{name}"), delete(encryption_keys::delete).patch(encryption_keys::update))
+            .route(&path("/encryption-keys/{name}/rotate"), post(encryption_keys::rotate))
             .route(&path("/buckets"), get(list_buckets).post(create_bucket))
             .route(&path("/buckets/{name}"), delete(delete_bucket).patch(update_bucket))
             .route(&path("/tokens"), get(list_tokens).post(create_token))

@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use crate::cli::https::AdminClient;
-use crate::cli::{bucket, cluster, group, key, node, notification_target, output, region, scrub, status, token, user};
+use crate::cli::{
+    bucket, cluster, encryption_key, group, key, node, notification_target, output, region, scrub, status, token, user,
+};
 use crate::gateway::tls::authority_path;
 
 #[derive(Debug, Args)]
@@ -42,6 +44,9 @@ enum Noun {
     /// Manage the access keys of users
     #[command(subcommand)]
     Key(key::KeyCommand),
+    /// Manage the named keys that encrypt objects (SSE-KMS)
+    #[command(subcommand)]
+    EncryptionKey(encryption_key::EncryptionKeyCommand),
     /// Manage the buckets of all users
     #[command(subcommand)]
     Bucket(bucket::BucketCommand),
@@ -82,6 +87,7 @@ pub async fn run(arguments: AdminArguments) -> anyhow::Result<()> {
     match noun {
         Noun::User(command) => user::run(&client, command, json).await,
         Noun::Key(command) => key::run(&client, command, json).await,
+        Noun::EncryptionKey(command) => encryption_key::run(&client, command, json).await,
         Noun::Bucket(command) => bucket::run(&client, command, json).await,
         Noun::Cluster(command) => cluster::run(&client, command, json).await,
         Noun::Group(command) => group::run(&client, command, json).await,

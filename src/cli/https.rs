@@ -2,7 +2,6 @@
 //! Owns: which certificate authorities are trusted, and how errors of the connection and of the server are reported.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, anyhow, bail};
@@ -19,9 +18,7 @@ use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
-use rustls::{CertificateError, ClientConfig, RootCertStore};
+use rustls::CertificateError;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -29,6 +26,7 @@ use serde_json::Value;
 use crate::admin::{PATH_PREFIX, SIGNING_SERVICE};
 use crate::cli::admin::ConnectionArguments;
 use crate::gateway::tls::authority_path;
+use crate::outside::client_tls;
 use crate::root_credentials;
 use crate::services::KeyPair;
 
@@ -59,19 +57,7 @@ pub type HttpsClient = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 
 /// Creates a client that trusts the certificate authorities of the system and, if given, `authority`.
 pub fn client(authority: Option<&Path>) -> Result<HttpsClient> {
-    let mut roots = RootCertStore::empty();
-    // Unreadable system certificates are ignored. If one of them is needed, the TLS handshake fails.
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    if let Some(authority) = authority {
-        let certificates =
-            CertificateDer::pem_file_iter(authority).and_then(Iterator::collect::<std::result::Result<Vec<_>, _>>);
-        roots.add_parsable_certificates(
-            certificates.with_context(|| format!("{} is not a valid PEM file", authority.display()))?,
-        );
-    }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-    let tls = config.with_root_certificates(roots).with_no_client_auth();
+    let tls = client_tls(authority)?;
     let https = HttpsConnectorBuilder::new().with_tls_config(tls).https_only().enable_http1().build();
     Ok(Client::builder(TokioExecutor::new()).build(https))
 }

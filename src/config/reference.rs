@@ -48,7 +48,7 @@ pub fn markdown() -> String {
     page
 }
 
-fn sections() -> [(&'static str, &'static str); 11] {
+fn sections() -> [(&'static str, &'static str); 13] {
     fn of<S: Section>() -> (&'static str, &'static str) {
         (S::NAME, S::ABOUT)
     }
@@ -63,6 +63,8 @@ fn sections() -> [(&'static str, &'static str); 11] {
         of::<super::DriveConfig>(),
         of::<super::RegionsConfig>(),
         of::<super::NotificationsConfig>(),
+        of::<super::OidcConfig>(),
+        of::<super::VaultConfig>(),
         of::<super::ObservabilityConfig>(),
     ]
 }

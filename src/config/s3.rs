@@ -37,6 +37,9 @@ section! {
         acls: bool = true;
         /// How long access logs of buckets wait for their delivery.
         access_log_delay: Duration = Duration::from_secs(300);
+        /// For tests only: the length of a day for lifecycle rules, from `1s` to `1d`. Rules keep the length that was
+        /// set when they were put.
+        lifecycle_day: Duration = Duration::from_secs(24 * 60 * 60);
     }
     problems: |s3| {
         let exposed = !s3.tls && !s3.plain_http && !s3.listen.ip().is_loopback();
@@ -50,6 +53,9 @@ section! {
         }
         if let Some(domain) = s3.website_domains.iter().find(|domain| s3.domains.contains(domain)) {
             problems.push(format!("`{domain}` is in `s3.domains` and in `s3.website_domains`: websites need another domain"));
+        }
+        if !(Duration::from_secs(1)..=Self::default().lifecycle_day).contains(&s3.lifecycle_day) {
+            problems.push("`s3.lifecycle_day` must be from 1s to 1d".into());
         }
         problems
     }

@@ -153,6 +153,27 @@ impl Setting for Origin {
     }
 }
 
+/// The URL of a service that gets secrets or is believed: with HTTPS, or on this machine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SafeUrl(pub String);
+
+impl Setting for SafeUrl {
+    fn parse(text: &str) -> Result<Self, String> {
+        let uri = text.parse::<http::Uri>().unwrap_or_default();
+        let host = uri.host().unwrap_or("").trim_matches(['[', ']']);
+        let is_here = host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+        match uri.scheme_str() {
+            Some("https") => Ok(Self(text.to_owned())),
+            Some("http") if is_here => Ok(Self(text.to_owned())),
+            _ => Err("expected a URL with `https://`, or with `http://` for a loopback address".into()),
+        }
+    }
+
+    fn text(&self) -> String {
+        self.0.clone()
+    }
+}
+
 /// An empty text means that the value is not set.
 impl<T: Setting> Setting for Option<T> {
     fn parse(text: &str) -> Result<Self, String> {

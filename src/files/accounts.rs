@@ -8,6 +8,7 @@ mod console_session;
 mod redirect;
 mod request_body;
 mod sessions;
+mod single_sign_on;
 mod token;
 
 use std::sync::Arc;
@@ -25,9 +26,10 @@ use utoipa_axum::routes;
 
 use crate::files::auth::{AuthError, COOKIE_NAME, Result, authenticate};
 use crate::files::description;
-use crate::services::Secret;
 use crate::services::account_service::{AccountError, AccountService, CONSOLE_LIFE, Caller};
 use crate::services::identity_service::IdentityService;
+use crate::services::single_sign_on::SingleSignOn;
+use crate::services::{Secret, Services};
 
 /// The SDKs of Dropbox require account IDs of exactly 40 characters.
 pub fn account_id(user: onggi_cluster::id::UserId) -> String {
@@ -42,13 +44,15 @@ pub fn account_id(user: onggi_cluster::id::UserId) -> String {
 pub struct Accounts {
     pub(crate) service: AccountService,
     pub(crate) identity: IdentityService,
+    pub(crate) single_sign_on: SingleSignOn,
     pub(crate) redirect_uris: Arc<[String]>,
 }
 
 impl Accounts {
     /// `redirect_uris`: the allowed redirect URIs, besides loopback addresses.
-    pub fn new(service: AccountService, identity: IdentityService, redirect_uris: &[String]) -> Self {
-        Self { service, identity, redirect_uris: redirect_uris.into() }
+    pub fn new(services: &Services, redirect_uris: &[String]) -> Self {
+        let Services { accounts: service, identity, single_sign_on, .. } = services.clone();
+        Self { service, identity, single_sign_on, redirect_uris: redirect_uris.into() }
     }
 
     pub fn router(self) -> Router {
@@ -62,6 +66,9 @@ pub fn operations() -> Vec<UtoipaMethodRouter<Accounts>> {
         routes!(token::token),
         routes!(token::revoke),
         routes!(authorize::show, authorize::submit),
+        routes!(single_sign_on::show),
+        routes!(single_sign_on::begin),
+        routes!(single_sign_on::finish),
         routes!(console_session::show, console_session::open, console_session::close),
         routes!(app_passwords::list, app_passwords::create),
         routes!(app_passwords::revoke),

@@ -61,6 +61,7 @@ pub struct ConnectionInfo {
     /// The client that the request comes from.
     pub client: Client,
     pub tls: bool,
+    pub tls_version: Option<&'static str>,
     /// Set if the caller is another region: it can only reach `region_api`.
     pub region: Option<RegionCaller>,
 }
@@ -91,13 +92,15 @@ pub async fn serve<S: Service>(
         false => None,
     };
     let client = Client { address: told.unwrap_or(peer.ip()), is_known: true, over_tls: false };
-    let info = ConnectionInfo { peer, told, client, tls: tls.is_some(), region: None };
+    let info = ConnectionInfo { peer, told, client, tls: tls.is_some(), tls_version: None, region: None };
     match tls {
         None => serve_http(stream, false, info, options, service, stop).await,
         Some(handshake) => {
             let (stream, region) = timeout(options.bounds.headers, handshake.accept(stream)).await??;
             let http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-            serve_http(stream, http2, ConnectionInfo { region, ..info }, options, service, stop).await
+            let is_latest = stream.get_ref().1.protocol_version() == Some(rustls::ProtocolVersion::TLSv1_3);
+            let tls_version = Some(if is_latest { "1.3" } else { "1.2" });
+            serve_http(stream, http2, ConnectionInfo { region, tls_version, ..info }, options, service, stop).await
         }
     }
 }

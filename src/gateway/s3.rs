@@ -42,7 +42,8 @@ impl Api for S3Api {
 
 pub fn info(id: RequestId, connection: ConnectionInfo) -> RequestInfo {
     let client = connection.client;
-    RequestInfo { id: id.to_string().into(), tls: connection.tls || client.over_tls, source: client.known() }
+    let (tls, tls_version) = (connection.tls || client.over_tls, connection.tls_version);
+    RequestInfo { id: id.to_string().into(), tls, tls_version, source: client.known() }
 }
 
 // Misdirected: requests of S3 clients whose endpoint is the web port. They would get a web page, and fail to parse it

@@ -128,6 +128,7 @@ impl StartingNode {
             own.spawn("region sender", |stop| node.region_sender.clone().run(stop));
             own.spawn("notification sender", |stop| node.notification_sender.clone().run(stop));
             own.spawn("access logs", |stop| node.services.access_logs.clone().run(logs.0, logs.1, stop));
+            own.spawn("checks of persons", |stop| node.services.single_sign_on.clone().run(stop));
             own.spawn("mirror", |stop| mirror.run(stop));
             own.spawn("drives in other regions", |stop| disks.run(stop));
         }
@@ -150,7 +151,7 @@ impl LocalNode {
     /// Opens the node on a disk, without waiting for other nodes.
     pub async fn open(parts: &HostParts, disk: OpenDisk) -> Result<StartingNode> {
         let OpenDisk { data_dir, engine } = disk;
-        let master_key = parts.master_key()?;
+        let (master_key, of_services) = (parts.master_key()?, options::services(&parts.config)?);
         let established = member::establish(&data_dir, &engine, master_key)?;
         let EstablishedIdentity { identity, .. } = &established;
         let identity = identity.clone();
@@ -183,13 +184,22 @@ impl LocalNode {
         };
         let cluster = member.cluster().clone();
         let membership = cluster.membership().context("the node is not a member of a cluster")?.clone();
-        let services = Services::new(cluster.metadata(), cluster.data(), &master_key.0, membership.clone());
+        let services =
+            Services::new(cluster.metadata(), cluster.data(), &master_key.0, membership.clone(), of_services);
+        let keys = services.encryption.key_ring();
         let s3 = S3Api::new(services.clone(), options::s3(&parts.config));
         let (known, endpoints) = (KnownRegions::new(services.regions.clone()), options::endpoints(&parts.config));
         let peering = Peering::new(known.clone(), endpoints.clone());
         let region_client = RegionClient::new(known.clone(), endpoints);
         let secrets = Arc::new(SecretBox::new(&master_key.0));
-        let receiver = RegionReceiver::new(cluster.metadata(), cluster.data(), secrets.clone(), NAME_RULES, translate);
+        let receiver = RegionReceiver::new(
+            cluster.metadata(),
+            cluster.data(),
+            keys.clone(),
+            secrets.clone(),
+            NAME_RULES,
+            translate,
+        );
         let regions = RegionApi::new(known, peering.clone(), Arc::new(receiver))?;
         let comparison = RegionComparison::new(cluster.metadata(), Arc::new(region_client.clone()));
         let region = options::s3(&parts.config).region;
@@ -197,8 +207,7 @@ impl LocalNode {
         let webhooks = Webhooks::new(options::target_endpoints(&parts.config), services.notifications.clone(), region)?;
         let (callers, system) = (region_client.clone(), parts.system.clone());
         let admin = AdminApi::new(services.clone(), system, peering, callers, comparison, webhooks.clone());
-        let (accounts, identities) = (services.accounts.clone(), services.identity.clone());
-        let accounts = Accounts::new(accounts, identities, &parts.config.web.redirect_uris);
+        let accounts = Accounts::new(&services, &parts.config.web.redirect_uris);
         let presigner = options::presigner(&parts.config, parts.bound);
         let disk = DriveApi::new(services.clone(), s3.clone(), presigner, &master_key.0);
         let cors = Cors::new(&parts.config.web.origins);
@@ -208,7 +217,7 @@ impl LocalNode {
         let renewal = Renewal::new(&data_dir, membership.clone(), mesh.clone());
         let registration = Registration::new(membership, established, described, renewal);
         let link = Arc::new(region_client);
-        let region_sender = RegionSender::new(cluster.metadata(), cluster.data(), link.clone());
+        let region_sender = RegionSender::new(cluster.metadata(), cluster.data(), keys, link.clone());
         let notification_sender = NotificationSender::new(cluster.metadata(), Arc::new(webhooks));
         let mirror = MirrorSender::new(cluster.metadata(), secrets, link.clone());
         let disks = DriveKeeper::new(cluster.metadata(), cluster.data(), link, NAME_RULES);

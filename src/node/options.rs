@@ -2,10 +2,14 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
 
+use anyhow::Context;
 use onggi_cluster::keepers::trees::TreeRetention;
 use onggi_cluster::membership::NodeIdentity;
 use onggi_cluster::metadata::bucket::Ownership;
+use onggi_cluster::metadata::lifecycle::DAY_MS;
 use onggi_cluster::metadata::membership::NodeAddresses;
 use onggi_cluster::{ClusterOptions, DataKey, EncryptionOptions, RepairOptions};
 use onggi_storage_engine::EngineOptions;
@@ -14,10 +18,13 @@ use onggi_storage_engine::rocks::BlockCache;
 use crate::config::Config;
 use crate::config::cluster::ClusterConfig;
 use crate::config::setting::ByteSize;
+use crate::outside::vault::Vault;
 use crate::region_api::Endpoints;
 use crate::s3::S3Options;
 use crate::s3::auth::AuthOptions;
 use crate::s3::presign::Presigner;
+use crate::services::ServiceOptions;
+use crate::services::single_sign_on::SingleSignOnOptions;
 
 /// Memory that the disks of a process share, so that more disks need no more memory.
 pub struct SharedMemory {
@@ -83,6 +90,15 @@ pub fn cluster(config: &Config, identity: &NodeIdentity, data_key: Option<DataKe
         },
         ..ClusterOptions::default()
     }
+}
+
+pub fn services(config: &Config) -> anyhow::Result<ServiceOptions> {
+    let vault = Vault::new(&config.vault).context("set up `[vault]`")?;
+    Ok(ServiceOptions {
+        key_service: vault.map(|vault| Arc::new(vault) as _),
+        single_sign_on: SingleSignOnOptions::new(&config.oidc).context("set up `[oidc]`")?,
+        lifecycle_day: Some(config.s3.lifecycle_day).filter(|day| *day < Duration::from_millis(DAY_MS)),
+    })
 }
 
 pub fn endpoints(config: &Config) -> Endpoints {

@@ -80,13 +80,15 @@ pub struct RequestInfo {
     pub id: Arc<str>,
     /// The client uses TLS, to this node or to a trusted proxy.
     pub tls: bool,
+    /// `1.2` or `1.3`, if TLS ends at this node.
+    pub tls_version: Option<&'static str>,
     /// The client's address. `None` if only a proxy knows it.
     pub source: Option<IpAddr>,
 }
 
 impl RequestInfo {
     pub fn origin(&self) -> RequestOrigin {
-        RequestOrigin { over_tls: self.tls, source: self.source }
+        RequestOrigin { over_tls: self.tls, tls_version: self.tls_version, source: self.source }
     }
 }
 

@@ -10,7 +10,9 @@ use http::{HeaderName, HeaderValue, StatusCode};
 use crate::s3::xml::writer::XmlWriter;
 
 macro_rules! error_codes {
-    ($($name:ident $status:ident $message:literal;)*) => {
+    (@text $name:ident) => { stringify!($name) };
+    (@text $name:ident $text:literal) => { $text };
+    ($($name:ident $(= $text:literal)? $status:ident $message:literal;)*) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum ErrorCode { $($name,)* }
 
@@ -19,7 +21,7 @@ macro_rules! error_codes {
 
             /// Returns the text of `<Code>`, which clients use to distinguish errors.
             pub fn as_str(self) -> &'static str {
-                match self { $(ErrorCode::$name => stringify!($name),)* }
+                match self { $(ErrorCode::$name => error_codes!(@text $name $($text)?),)* }
             }
 
             pub fn status(self) -> StatusCode {
@@ -210,6 +212,9 @@ error_codes! {
     InvalidTargetBucketForLogging BAD_REQUEST "The target bucket for logging does not exist, is not owned by you, or does not have the appropriate grants for the log-delivery group.";
     InvalidTag BAD_REQUEST "The tag provided was not a valid tag.";
     InvalidURI BAD_REQUEST "Couldn't parse the specified URI.";
+    KmsAccessDenied = "KMS.AccessDeniedException" BAD_REQUEST "The key service refuses the key.";
+    KmsDisabled = "KMS.DisabledException" BAD_REQUEST "The encryption key is disabled.";
+    KmsNotFound = "KMS.NotFoundException" BAD_REQUEST "The encryption key does not exist.";
     KeyTooLongError BAD_REQUEST "Your key is too long";
     MetadataTooLarge BAD_REQUEST "Your metadata headers exceed the maximum allowed metadata size";
     MethodNotAllowed METHOD_NOT_ALLOWED "The specified method is not allowed against this resource.";

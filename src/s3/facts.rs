@@ -4,6 +4,7 @@ use std::time::SystemTime;
 
 use http::HeaderMap;
 use http::header::{AUTHORIZATION, USER_AGENT};
+use onggi_cluster::metadata::named_key;
 
 use crate::s3::router::Query;
 use crate::s3::timestamp::{parse_iso_8601_basic, unix_seconds};
@@ -11,7 +12,7 @@ use crate::services::Principal;
 use crate::services::bucket_policy::Facts;
 
 /// Headers that are conditions with the prefix `s3:`. Those of a presigned URL are among the headers.
-const HEADERS: [(&str, &str); 14] = [
+const HEADERS: [(&str, &str); 13] = [
     ("s3:x-amz-acl", "x-amz-acl"),
     ("s3:x-amz-content-sha256", "x-amz-content-sha256"),
     ("s3:x-amz-copy-source", "x-amz-copy-source"),
@@ -22,11 +23,13 @@ const HEADERS: [(&str, &str); 14] = [
     ("s3:x-amz-grant-write-acp", "x-amz-grant-write-acp"),
     ("s3:x-amz-metadata-directive", "x-amz-metadata-directive"),
     ("s3:x-amz-server-side-encryption", "x-amz-server-side-encryption"),
-    ("s3:x-amz-server-side-encryption-aws-kms-key-id", "x-amz-server-side-encryption-aws-kms-key-id"),
     ("s3:x-amz-server-side-encryption-customer-algorithm", "x-amz-server-side-encryption-customer-algorithm"),
     ("s3:x-amz-storage-class", "x-amz-storage-class"),
     ("aws:referer", "referer"),
 ];
+
+/// Its value is the ARN of the key, however the request names it.
+pub const KEY_ID: &str = "s3:x-amz-server-side-encryption-aws-kms-key-id";
 
 pub fn of_request(principal: Option<&Principal>, query: &Query, headers: &HeaderMap) -> Facts {
     let mut facts = Facts::default();
@@ -35,6 +38,9 @@ pub fn of_request(principal: Option<&Principal>, query: &Query, headers: &Header
         if let Some(value) = header(name) {
             facts.add(key, value);
         }
+    }
+    if let Some(id) = header("x-amz-server-side-encryption-aws-kms-key-id") {
+        facts.add(KEY_ID, named_key::arn_of(named_key::name_in(id)));
     }
     if let Some(agent) = header(USER_AGENT.as_str()) {
         facts.add("aws:useragent", agent);

@@ -7,17 +7,19 @@ use std::sync::Arc;
 
 use http::HeaderMap;
 use http::header::IF_MATCH;
+use onggi_cluster::metadata::named_key;
 use onggi_cluster::metadata::object::command::{VersionSelector, WriteCondition};
 use onggi_cluster::metadata::upload::UploadRecord;
 
 use crate::observability::access;
-use crate::s3::bucket::logging;
+use crate::s3::bucket::{encryption, logging, versioning};
 use crate::s3::error::{ErrorCode, Result, S3Error};
 use crate::s3::facts;
 use crate::s3::request::upload_id;
 use crate::s3::router::{Operation, Route};
 use crate::services::access::{ObjectGrant, Verdict};
 use crate::services::bucket_policy::{Action, AskTarget, PolicyRequest};
+use crate::services::encryption::Encryption;
 use crate::services::error::Error;
 use crate::services::multipart_service::UploadTarget;
 use crate::services::object_service::Deletion;
@@ -42,6 +44,16 @@ pub async fn admit(
     if let Some(guest) = &mut admission.guest {
         add_facts(guest, route, headers);
         Box::pin(add_facts_of_upload(services, &admission.principal, guest, route)).await?;
+        if let Ok((bucket, key)) = route.target.object()
+            && guest.asks_for_tags()
+            && actions.iter().all(|action| !action.changes_object())
+        {
+            let target = ObjectTarget { bucket: bucket.clone(), key: ObjectKey::parse(key)? };
+            // The operation reports an invalid id to those who are admitted.
+            if let Ok(version) = versioning::parse_id(route.query.get("versionId")) {
+                Box::pin(add_existing_tags(services, &mut admission.principal, guest, &target, version)).await?;
+            }
+        }
         let guest = &*guest;
         let target = ask_target(route)?;
         match need_all(guest, actions, &target) {
@@ -83,12 +95,39 @@ async fn add_facts_of_upload(services: &Services, host: &Principal, guest: &mut 
         return Ok(());
     }
     let Some(upload) = find_upload(services, host, route).await? else { return Ok(()) };
-    let key = match (upload.options.customer_key, upload.is_encrypted) {
-        (Some(_), _) => "s3:x-amz-server-side-encryption-customer-algorithm",
-        (None, true) => "s3:x-amz-server-side-encryption",
-        (None, false) => return Ok(()),
+    let facts = Arc::make_mut(&mut guest.sender.facts);
+    match Encryption::of_upload(&upload) {
+        Encryption::Cluster => facts.add("s3:x-amz-server-side-encryption", "AES256"),
+        Encryption::Named(key) => {
+            facts.add("s3:x-amz-server-side-encryption", "aws:kms");
+            facts.add(facts::KEY_ID, named_key::arn_of(&key.name));
+            encryption::require_key(Some(guest), Action::GenerateDataKey, Some(&key.name))?;
+        }
+        _ if upload.options.customer_key.is_some() => {
+            facts.add("s3:x-amz-server-side-encryption-customer-algorithm", "AES256");
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+/// Lets conditions compare the tags of the object. `host` then finds no object with other tags, which could replace it.
+pub async fn add_existing_tags(
+    services: &Services,
+    host: &mut Principal,
+    guest: &mut Guest,
+    target: &ObjectTarget,
+    version: VersionSelector,
+) -> Result<()> {
+    let tags = match services.objects.find(host, target, version).await {
+        Ok(found) => found.object.tags,
+        // Only a sender who is admitted learns what is missing.
+        Err(Error::Refused(_) | Error::AccessDenied | Error::DeleteMarker { .. }) => Vec::new(),
+        Err(error) => return Err(error.into()),
     };
-    Arc::make_mut(&mut guest.sender.facts).add(key, "AES256");
+    let facts = Arc::make_mut(&mut guest.sender.facts);
+    tags.iter().for_each(|(name, value)| facts.add(format!("s3:existingobjecttag/{name}"), value));
+    host.tags_seen = Some(tags.into());
     Ok(())
 }
 

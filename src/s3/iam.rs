@@ -22,7 +22,7 @@ use crate::s3::api::RequestInfo;
 use crate::s3::auth::signature::sha256_hex;
 use crate::s3::auth::{AuthOptions, Authenticator, SignedRequest, secret_of, session_token};
 use crate::s3::error::{ErrorCode, S3Error};
-use crate::s3::iam::calls::{Call, Service};
+use crate::s3::iam::calls::{Call, Service, WITH_TOKEN};
 use crate::s3::reply::{self, APPLICATION_XML, Reply, ReplyBody};
 use crate::s3::request_body::Incoming;
 use crate::s3::router::target::virtual_host_bucket;
@@ -57,9 +57,10 @@ type Result<T, E = Fault> = std::result::Result<T, E>;
 /// Returns whether the request is a call of IAM or STS. No operation of S3 has such a form.
 pub fn is_call(request: &http::Request<Incoming>, domains: &[String]) -> bool {
     let content_type = request.headers().get(CONTENT_TYPE).map_or(&b""[..], HeaderValue::as_bytes);
+    let is_form = || content_type.to_ascii_lowercase().starts_with(b"application/x-www-form-urlencoded");
     request.method() == Method::POST
         && request.uri().path() == "/"
-        && content_type.to_ascii_lowercase().starts_with(b"application/x-www-form-urlencoded")
+        && (is_form() || request.uri().query().is_some_and(|query| query.contains(WITH_TOKEN)))
         && virtual_host_bucket(host_of(request.uri(), request.headers()), domains).is_none()
 }
 
@@ -81,15 +82,21 @@ impl IamApi {
 
     async fn run(&self, request: http::Request<Incoming>, info: &RequestInfo) -> Result<String> {
         let (head, body) = request.into_parts();
-        if !head.headers.contains_key(AUTHORIZATION) {
-            return Err(Fault::new(StatusCode::FORBIDDEN, "MissingAuthenticationToken", "The request is not signed"));
-        }
         let body = read(body).await?;
-        let caller = self.authenticate(&head, &body).await?;
-        access::is_asked_by(&caller.name);
         let form = std::str::from_utf8(&body).map_err(|_| Fault::invalid("The form is not valid UTF-8"))?;
-        let call = Call::parse(Query::parse(form)?)?;
-        let content = call.run(&self.services, &caller).await?;
+        // Some clients of MinIO send the parameters in the query.
+        let form = Query::parse(if form.is_empty() { head.uri.query().unwrap_or("") } else { form })?;
+        let (content, call) = if form.get("Action") == Some(WITH_TOKEN) {
+            let call = Call::parse(form)?;
+            (Some(call.assume_with_token(&self.services).await?), call)
+        } else if head.headers.contains_key(AUTHORIZATION) {
+            let caller = self.authenticate(&head, &body).await?;
+            access::is_asked_by(&caller.name);
+            let call = Call::parse(form)?;
+            (call.run(&self.services, &caller).await?, call)
+        } else {
+            return Err(Fault::new(StatusCode::FORBIDDEN, "MissingAuthenticationToken", "The request is not signed"));
+        };
         let (action, namespace) = (call.action(), call.service().namespace());
         let mut xml = XmlWriter::document();
         xml.nest_with_attributes(&format!("{action}Response"), &format!(" xmlns=\"{namespace}\""), |xml| {

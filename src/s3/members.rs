@@ -62,7 +62,9 @@ pub const HEADERS: &[Row] = &[
         "x-amz-grant-full-control x-amz-grant-read x-amz-grant-read-acp x-amz-grant-write x-amz-grant-write-acp",
         Refused,
     ),
-    (&[PutObject, CopyObject, CreateMultipartUpload], "x-amz-server-side-encryption", Only(&["AES256"])),
+    (WRITES, "x-amz-server-side-encryption", Only(&["AES256", "aws:kms"])),
+    (WRITES, "x-amz-server-side-encryption-aws-kms-key-id x-amz-server-side-encryption-context", Done),
+    (WRITES, "x-amz-server-side-encryption-bucket-key-enabled", Harmless("every named key saves these calls")),
     (
         &[
             PutObject,

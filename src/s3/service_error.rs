@@ -4,6 +4,7 @@
 
 use http::header::{ALLOW, LAST_MODIFIED, RETRY_AFTER};
 use http::{HeaderName, HeaderValue};
+use onggi_cluster::key_ring::KeyFault;
 use onggi_cluster::metadata::object::VersionRecord;
 use onggi_cluster::metadata::outcome::Refusal;
 
@@ -12,7 +13,7 @@ use crate::s3::error::{ErrorCode, S3Error};
 use crate::s3::{checksum, timestamp};
 use crate::services::access::AclFault;
 use crate::services::bucket_policy::PolicyFault;
-use crate::services::customer_key::CustomerKeyFault;
+use crate::services::encryption::CustomerKeyFault;
 use crate::services::error::Digest;
 use crate::services::{Error, ErrorKind};
 
@@ -41,6 +42,14 @@ impl From<Error> for S3Error {
             Error::Policy(PolicyFault::NotEnforced(what)) => S3Error::not_implemented(&what),
             Error::Policy(fault @ PolicyFault::Public) => S3Error::access_denied(fault.to_string()),
             Error::CustomerKey(fault) => fault.into(),
+            Error::NamedKey(fault) => {
+                let code = match fault {
+                    KeyFault::Missing(_) => ErrorCode::KmsNotFound,
+                    KeyFault::Disabled(_) => ErrorCode::KmsDisabled,
+                    KeyFault::Refused { .. } | KeyFault::Failed(_) => ErrorCode::KmsAccessDenied,
+                };
+                S3Error::with_message(code, fault.to_string())
+            }
             Error::Destination(fault) => S3Error::invalid_request(fault.to_string()),
             Error::KeyTooLong => S3Error::new(ErrorCode::KeyTooLongError),
             Error::TextTooLong(text) if text.field == "CreateBucket.location" => {
@@ -159,6 +168,7 @@ impl From<CustomerKeyFault> for S3Error {
                 Self::invalid_request("The encryption parameters are not applicable to this object.")
             }
             CustomerKeyFault::Wrong => Self::new(ErrorCode::AccessDenied),
+            CustomerKeyFault::Blocked => Self::access_denied(fault.to_string()),
             CustomerKeyFault::InDrive | CustomerKeyFault::Replicated => Self::not_implemented(&fault.to_string()),
         }
     }

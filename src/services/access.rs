@@ -25,6 +25,8 @@ pub struct BucketAccess {
     acl: Option<Acl>,
     /// Set if requests for the bucket are logged.
     pub(super) log: Option<Arc<LoggedBucket>>,
+    /// The named key of new objects whose request names none.
+    pub default_key: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,7 +73,7 @@ impl Action {
 impl BucketAccess {
     pub(super) fn new(owner: UserId, policy: Option<Policy>, record: BucketPolicyRecord) -> Self {
         let block = record.public_access_block.unwrap_or_default();
-        Self { owner, policy, block, ownership: record.ownership, acl: record.acl, log: None }
+        Self { owner, policy, block, ownership: record.ownership, acl: record.acl, log: None, default_key: None }
     }
 
     /// The files of a drive are shared by links only.
@@ -117,6 +119,10 @@ impl BucketAccess {
     /// Returns whether the policy denies the request explicitly.
     pub fn denies(&self, asker: Requester<'_>, ask: &PolicyRequest) -> bool {
         self.policy.as_ref().is_some_and(|policy| policy.denies(asker, ask))
+    }
+
+    pub fn asks_for_tags(&self) -> bool {
+        self.policy.as_ref().is_some_and(Policy::asks_for_tags)
     }
 
     /// Returns whether the policy may deny something to the owner.

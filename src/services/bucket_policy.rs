@@ -11,6 +11,7 @@ mod facts;
 mod pattern;
 mod translation;
 
+pub use condition::ClaimConditions;
 pub use document::Action;
 pub use document::PolicyFault;
 pub use facts::{Facts, NO_FACTS};
@@ -80,6 +81,9 @@ enum Resource {
     Objects(Pattern),
     /// Everything whose name matches the pattern: `BUCKET` or `BUCKET/KEY`. Only in the policy of an identity.
     Named(Pattern),
+    /// Named keys whose name matches the pattern. Only in the policy of an identity; so is the next.
+    NamedKeys(Pattern),
+    Everything,
 }
 
 /// The client of a request, as far as policies can distinguish it.
@@ -100,6 +104,8 @@ pub struct Requester<'a> {
 pub struct RequestOrigin {
     /// Whether the connection is encrypted.
     pub over_tls: bool,
+    /// `1.2` or `1.3`, if TLS ends at this node.
+    pub tls_version: Option<&'static str>,
     /// Address of the client. `None` if only a proxy knows it.
     pub source: Option<IpAddr>,
 }
@@ -119,6 +125,7 @@ pub enum AskTarget {
         delimiter: Option<String>,
     },
     Object(ObjectKey),
+    NamedKey(String),
 }
 
 impl Requester<'static> {
@@ -126,7 +133,7 @@ impl Requester<'static> {
     pub fn of(user: Option<UserId>) -> Self {
         Self {
             user,
-            origin: RequestOrigin { over_tls: true, source: None },
+            origin: RequestOrigin { over_tls: true, tls_version: None, source: None },
             facts: &NO_FACTS,
             bucket: "",
             account_name: None,
@@ -195,6 +202,11 @@ impl Policy {
         self.statements.iter().any(|said| said.effect == Effect::Deny && said.may_hold_for(Some(user)))
     }
 
+    /// Returns whether a condition compares the tags that an object has.
+    pub fn asks_for_tags(&self) -> bool {
+        self.statements.iter().flat_map(|said| &said.conditions).any(|condition| condition.key().is_of_existing_tags())
+    }
+
     /// Returns the users that the policy names.
     pub fn named_users(&self) -> impl Iterator<Item = &NamedUser> {
         self.statements.iter().flat_map(|statement| &statement.whom.items).filter_map(|whom| match whom {
@@ -230,8 +242,8 @@ impl Statement {
     /// Returns all patterns that are compared with strings of requests.
     fn patterns(&self) -> impl Iterator<Item = &Pattern> {
         let of_keys = self.resources.items.iter().filter_map(|resource| match resource {
-            Resource::Bucket => None,
-            Resource::Objects(pattern) | Resource::Named(pattern) => Some(pattern),
+            Resource::Bucket | Resource::Everything => None,
+            Resource::Objects(pattern) | Resource::Named(pattern) | Resource::NamedKeys(pattern) => Some(pattern),
         });
         of_keys.chain(self.conditions.iter().flat_map(Condition::patterns))
     }
@@ -245,7 +257,8 @@ impl Statement {
 impl Resource {
     fn covers(&self, asker: Requester<'_>, target: &AskTarget) -> bool {
         match (self, target) {
-            (Self::Bucket, AskTarget::Bucket { .. }) => true,
+            (Self::Bucket, AskTarget::Bucket { .. }) | (Self::Everything, _) => true,
+            (Self::NamedKeys(pattern), AskTarget::NamedKey(name)) => pattern.matches(name, asker, target),
             (Self::Objects(pattern), AskTarget::Object(key)) => pattern.matches(key.as_str(), asker, target),
             (Self::Named(pattern), AskTarget::Bucket { .. }) => pattern.matches(asker.bucket, asker, target),
             (Self::Named(pattern), AskTarget::Object(key)) => {

@@ -2,13 +2,14 @@
 //! Owns: the causes, and the kind of each of them.
 //! Does not own: codes and texts on the wire (the error module of each API).
 
+use onggi_cluster::key_ring::KeyFault;
 use onggi_cluster::metadata::limits::TooLong;
 use onggi_cluster::metadata::object::{ChecksumAlgorithm, VersionRecord};
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 
 use super::bucket_policy::PolicyFault;
-use super::customer_key::CustomerKeyFault;
 use super::drive::name::NameRule;
+use super::encryption::CustomerKeyFault;
 use super::replication_service::DestinationFault;
 use crate::services::drive::name::TextTooLong;
 
@@ -83,6 +84,9 @@ pub enum Error {
     TooManyArchives { of_user: bool },
     #[error(transparent)]
     CustomerKey(#[from] CustomerKeyFault),
+    /// Not `KeyFault::Failed`, which is an error of the cluster.
+    #[error(transparent)]
+    NamedKey(KeyFault),
     #[error("bucket policy: {0}")]
     Policy(#[from] PolicyFault),
     #[error("destination of a replication rule: {0}")]
@@ -126,6 +130,15 @@ pub enum Digest {
     Checksum(ChecksumAlgorithm),
 }
 
+impl From<KeyFault> for Error {
+    fn from(fault: KeyFault) -> Self {
+        match fault {
+            KeyFault::Failed(error) => Self::Cluster(error),
+            fault => Self::NamedKey(fault),
+        }
+    }
+}
+
 impl Error {
     pub(super) fn unexpected(outcome: Outcome) -> Self {
         Self::UnexpectedOutcome(Box::new(outcome))
@@ -134,7 +147,7 @@ impl Error {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Refused(refusal) | Self::BucketNotDeletable { refusal, .. } => kind_of_refusal(refusal),
-            Self::CustomerKey(CustomerKeyFault::Wrong) => ErrorKind::Denied,
+            Self::CustomerKey(CustomerKeyFault::Wrong | CustomerKeyFault::Blocked) => ErrorKind::Denied,
             Self::AccessDenied | Self::UnknownAccessKey | Self::Disabled | Self::SessionExpired => ErrorKind::Denied,
             Self::DeleteMarker { .. } => ErrorKind::NotFound,
             Self::InvalidBucketName(_)
@@ -151,6 +164,7 @@ impl Error {
             | Self::Destination(_)
             | Self::Body(_) => ErrorKind::Invalid,
             Self::CursorReset | Self::BucketInTheWay(_) | Self::NoHeir | Self::SecretIsPassword => ErrorKind::Conflict,
+            Self::NamedKey(_) => ErrorKind::Conflict,
             Self::Vanished => ErrorKind::Unavailable,
             Self::HashPending | Self::TooManyArchives { .. } | Self::Busy(_) => ErrorKind::Overloaded,
             Self::Hashing | Self::Secret(_) | Self::UnexpectedOutcome(_) => ErrorKind::Internal,
@@ -172,6 +186,7 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::NoSuchAccessKey
         | Refusal::NoSuchIamUser
         | Refusal::NoSuchIamPolicy
+        | Refusal::NoSuchNamedKey
         | Refusal::NoSuchBucket
         | Refusal::NoSuchKey
         | Refusal::NoSuchVersion
@@ -196,6 +211,7 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::UserExists
         | Refusal::AccessKeyExists
         | Refusal::IamUserExists
+        | Refusal::NamedKeyExists
         | Refusal::BucketNameTaken
         | Refusal::BucketOwnedByYou
         | Refusal::FounderKnown
@@ -246,6 +262,10 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::TokenReused
         | Refusal::TooManyBuckets { .. }
         | Refusal::IamUserInUse
+        | Refusal::StaleNamedKey
+        | Refusal::NamedKeyEnabled
+        | Refusal::TooManyKeyVersions { .. }
+        | Refusal::StalePerson
         | Refusal::IamLimit { .. }
         | Refusal::TooManyToCheck { .. }
         | Refusal::ClockAhead

@@ -8,6 +8,7 @@ use futures::stream::BoxStream;
 use onggi_cluster::id::{OwnerKey, VersionId};
 use onggi_cluster::metadata::acl::Acl;
 use onggi_cluster::metadata::bucket::BucketRecord;
+use onggi_cluster::metadata::named_key::SealedKey;
 use onggi_cluster::metadata::object::lock::ObjectLock;
 use onggi_cluster::metadata::object::{Content, CustomerKeyCheck, ObjectRecord, StorageClass};
 use onggi_cluster::metadata::replication::ReplicationState;
@@ -15,7 +16,7 @@ use onggi_cluster::metadata::upload::{self, ManifestRecord, PartRecord};
 use onggi_cluster::{ContentStream, DataClient, DataKey, ErrorKind as ClusterErrorKind};
 
 use crate::services::body::{Body, BodyClaims, BodyPiece};
-use crate::services::customer_key::{CustomerKey, CustomerKeyFault};
+use crate::services::encryption::{CustomerKey, CustomerKeyFault, Encryption};
 use crate::services::error::{BoxError, Error, Result};
 use crate::services::lifecycle_service::Expiry;
 use crate::services::metadata_access::MetadataAccess;
@@ -41,8 +42,9 @@ pub struct FoundObject {
     pub acl: Option<Acl>,
     /// Only set if the latest version was requested.
     pub expiry: Option<Expiry>,
-    /// Whether the cluster encrypted it.
-    pub is_encrypted: bool,
+    /// Whether the stored bytes are encrypted, with whichever key.
+    pub(super) is_encrypted: bool,
+    pub(super) sealed_key: Option<SealedKey>,
     pub customer_key_check: Option<CustomerKeyCheck>,
     /// The client's key, once `unlock` has found it to be right.
     pub(super) customer_key: Option<CustomerKey>,
@@ -60,8 +62,9 @@ impl FoundObject {
         Ok(())
     }
 
-    pub fn customer_key(&self) -> Option<&CustomerKey> {
-        self.customer_key.as_ref()
+    /// Call `unlock` first.
+    pub fn encryption(&self) -> Encryption {
+        Encryption::of_stored(self.is_encrypted, self.sealed_key.as_ref(), self.customer_key.as_ref())
     }
 
     pub(super) fn stored(&self) -> StoredContent {
@@ -152,15 +155,15 @@ impl ContentReader {
         self.read_with(None, stored, range).await
     }
 
-    /// Like `read`, for the content of an object with a key of the client.
+    /// Like `read`, for the content of an object with a key of its own.
     pub async fn read_with(
         &self,
-        key: Option<&CustomerKey>,
+        key: Option<DataKey>,
         stored: &StoredContent,
         range: Range<u64>,
     ) -> Result<ObjectBytes> {
         let segments = self.segments(stored, range.clone()).await?;
-        let mut stream = stream(self.data.clone(), key.map(|key| key.key.clone()), segments);
+        let mut stream = stream(self.data.clone(), key, segments);
         let first = match stream.next().await {
             None => return Ok(ObjectBytes::default()),
             Some(Err(error)) if error.kind() == ClusterErrorKind::NotFound => return Err(Error::Vanished),
@@ -287,6 +290,7 @@ mod tests {
             acl: None,
             expiry: None,
             is_encrypted: false,
+            sealed_key: None,
             customer_key_check: None,
             customer_key: None,
             storage_class: StorageClass::Standard,

@@ -26,7 +26,7 @@ mod sessions;
 
 use limited::{FoundKey, FoundLimits};
 pub use limited::{KeyEntry, KeyTerms, NewIamUser};
-pub use sessions::{SESSION_KEY_PREFIX, SessionRole, SessionTerms, TemporaryCredentials};
+pub use sessions::{SESSION_KEY_PREFIX, SessionParent, SessionRole, SessionTerms, TemporaryCredentials};
 
 #[derive(Clone)]
 pub struct IdentityService {
@@ -251,7 +251,7 @@ impl IdentityService {
     }
 
     /// Commits a change, and clears what was cached before it.
-    async fn commit(&self, change: SystemChange) -> Result<Outcome> {
+    pub(super) async fn commit(&self, change: SystemChange) -> Result<Outcome> {
         let outcome = self.metadata.commit_system(change).await;
         self.forget();
         outcome

@@ -3,7 +3,7 @@
 //! policy says (`bucket_policy`).
 //! Invariant: a limited key is refused by everything that does not know limits (`policy_service::authorize`).
 
-use onggi_cluster::metadata::account::iam::IamUserRecord;
+use onggi_cluster::metadata::account::iam::{IamPolicy, IamUserRecord};
 use serde_json::{Value, json};
 
 use super::bucket_policy::{Policy, PolicyFault, PolicyRequest, Requester};
@@ -33,11 +33,13 @@ impl KeyLimits {
     }
 
     pub fn of_iam_user(user: IamUserRecord) -> Result<Self, PolicyFault> {
-        let policies = user.policies.iter().map(|policy| Policy::parse_of_identity(&policy.document));
-        let layers = vec![policies.collect::<Result<_, PolicyFault>>()?];
         let name = user.shown_name().to_owned();
-        let identity = IamIdentity { name, path: user.path, id: user.id, session: None };
-        Ok(Self { layers, identity: Some(identity) })
+        Self::of_identity(&user.policies, IamIdentity { name, path: user.path, id: user.id, session: None })
+    }
+
+    pub fn of_identity(policies: &[IamPolicy], identity: IamIdentity) -> Result<Self, PolicyFault> {
+        let policies = policies.iter().map(|policy| Policy::parse_of_identity(&policy.document));
+        Ok(Self { layers: vec![policies.collect::<Result<_, PolicyFault>>()?], identity: Some(identity) })
     }
 
     pub fn of_role(role: IamUserRecord, session: String) -> Result<Self, PolicyFault> {
@@ -52,6 +54,10 @@ impl KeyLimits {
     pub fn and(mut self, document: &str) -> Result<Self, PolicyFault> {
         self.layers.push(vec![Policy::parse_of_identity(document)?]);
         Ok(self)
+    }
+
+    pub fn asks_for_tags(&self) -> bool {
+        self.layers.iter().flatten().any(Policy::asks_for_tags)
     }
 
     pub fn allow(&self, asker: Requester<'_>, ask: &PolicyRequest) -> bool {
@@ -119,6 +125,7 @@ impl Reach {
             ];
             statements.push(allow(&writing, &objects));
         }
+        statements.push(allow(&["kms:Decrypt", "kms:GenerateDataKey"], &["*".to_owned()]));
         json!({"Version": "2012-10-17", "Statement": statements}).to_string()
     }
 }
@@ -178,7 +185,7 @@ mod tests {
 
     #[test]
     fn policies_of_an_iam_user_are_added_up_and_a_deny_wins() {
-        use onggi_cluster::metadata::account::iam::{IamKind, IamPolicy};
+        use onggi_cluster::metadata::account::iam::IamKind;
         let policy = |name: &str, effect: &str, action: &str, resource: &str| IamPolicy {
             name: name.to_owned(),
             document: json!({"Statement": {"Effect": effect, "Action": action, "Resource": resource}}).to_string(),

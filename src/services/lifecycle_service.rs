@@ -2,11 +2,16 @@
 //! Owns: that the rules of every bucket are followed.
 //! Does not own: the format of rules (the S3 API), their effect (cluster's `lifecycle`).
 
-use onggi_cluster::metadata::lifecycle::{self, LifecycleRecord, ObjectTraits, SetLifecycle};
+use std::time::Duration;
+
+use onggi_cluster::metadata::lifecycle::{
+    self, LifecycleOptions, LifecycleRecord, LifecycleRule, ObjectTraits, SetLifecycle, SmallObjects,
+};
 use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::outcome::ObjectWritten;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::system_change::SystemChange;
+use onggi_storage_engine::format::Level;
 
 use crate::services::error::Result;
 use crate::services::metadata_access::MetadataAccess;
@@ -16,11 +21,12 @@ use crate::services::principal::Principal;
 #[derive(Clone)]
 pub struct LifecycleService {
     metadata: MetadataAccess,
+    short_day: Option<Duration>,
 }
 
 impl LifecycleService {
-    pub(super) fn new(metadata: MetadataAccess) -> Self {
-        Self { metadata }
+    pub(super) fn new(metadata: MetadataAccess, short_day: Option<Duration>) -> Self {
+        Self { metadata, short_day }
     }
 
     /// Returns `None` if the bucket has no rules.
@@ -33,7 +39,21 @@ impl LifecycleService {
     }
 
     /// Replaces all rules of the bucket.
-    pub async fn set_rules(&self, principal: &Principal, name: &BucketName, lifecycle: LifecycleRecord) -> Result<()> {
+    pub async fn set_rules(
+        &self,
+        principal: &Principal,
+        name: &BucketName,
+        rules: Vec<LifecycleRule>,
+        small_objects: SmallObjects,
+    ) -> Result<()> {
+        let options = match self.short_day {
+            None => LifecycleOptions::Usual { small_objects },
+            Some(day) => {
+                self.metadata.require_level(Level(2)).await?;
+                LifecycleOptions::ShortDays { small_objects, day_ms: day.as_millis() as u64 }
+            }
+        };
+        let lifecycle = LifecycleRecord { rules, options };
         let in_bucket = self.metadata.read_bucket(principal, name, |_, _, _| Ok(())).await?;
         let (user, bucket) = (principal.user, in_bucket.bucket.id);
         let mark = |has_changed| SystemChange::MarkLifecycle { user, bucket, has_changed };

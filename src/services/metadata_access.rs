@@ -16,11 +16,10 @@ use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::view::MetadataView;
-use onggi_cluster::{BlobWriter, DataClient, HeldView, MetadataClient, Route};
+use onggi_cluster::{BlobWriter, DataClient, DataKey, HeldView, MetadataClient, Route};
 use onggi_storage_engine::format::Level;
 
 use crate::services::bucket_view;
-use crate::services::customer_key::CustomerKey;
 use crate::services::error::{Error, Result};
 use crate::services::name::BucketName;
 use crate::services::policy_service::authorize;
@@ -60,16 +59,16 @@ impl MetadataAccess {
     }
 
     /// Returns a writer for a new body. `is_encrypted` asks for encryption, which the node can choose for all.
+    /// `own_key` comes from `EncryptionService`, and replaces the key of the cluster.
     pub async fn blob_writer(
         &self,
         data: &DataClient,
         owner: OwnerKey,
         is_encrypted: bool,
-        customer_key: Option<&CustomerKey>,
+        own_key: Option<DataKey>,
     ) -> Result<BlobWriter> {
-        if let Some(customer_key) = customer_key {
-            self.require_level(Level(2)).await?;
-            return Ok(data.blob_writer_with(owner, customer_key.key.clone()));
+        if let Some(key) = own_key {
+            return Ok(data.blob_writer_with(owner, key));
         }
         let is_encrypted = is_encrypted || data.encrypts_all();
         if is_encrypted {

@@ -21,8 +21,8 @@ use onggi_storage_engine::format::Level;
 
 use super::body::Body;
 use super::bucket_view::{self, DriveKey};
-use super::customer_key::CustomerKey;
 use super::drive_bucket::DriveBucket;
+use super::encryption::{CustomerKey, Encryption, EncryptionService, Place};
 use super::error::{Error, Result};
 use super::found_object::FoundObject;
 use super::fresh;
@@ -39,6 +39,7 @@ pub struct MultipartService {
     metadata: MetadataAccess,
     data: DataClient,
     objects: ObjectService,
+    encryption: EncryptionService,
 }
 
 #[derive(Clone, Debug)]
@@ -57,10 +58,8 @@ pub struct CreateOptions {
     pub initiator: Option<UserId>,
     /// ACL of the object. `None`: private, and of the owner of the bucket.
     pub acl: Option<Acl>,
-    /// Also encrypted if the bucket or the node says so.
-    pub is_encrypted: bool,
-    /// Encrypts with this key instead of that of the cluster. Each part must come with it.
-    pub customer_key: Option<CustomerKey>,
+    /// A key of the client must come with each part, too.
+    pub encryption: Encryption,
     pub storage_class: StorageClass,
 }
 
@@ -68,7 +67,7 @@ pub struct CreateOptions {
 pub struct Begun {
     pub upload: UploadId,
     pub expiry: Option<Expiry>,
-    pub is_encrypted: bool,
+    pub encryption: Encryption,
 }
 
 pub struct StoredPart {
@@ -77,7 +76,7 @@ pub struct StoredPart {
     /// object is computed.
     pub checksum: Option<Checksum>,
     pub modified_ms: u64,
-    pub is_encrypted: bool,
+    pub encryption: Encryption,
 }
 
 #[derive(Clone, Debug)]
@@ -106,8 +105,13 @@ struct OpenUpload {
 }
 
 impl MultipartService {
-    pub(super) fn new(metadata: MetadataAccess, data: DataClient, objects: ObjectService) -> Self {
-        Self { metadata, data, objects }
+    pub(super) fn new(
+        metadata: MetadataAccess,
+        data: DataClient,
+        objects: ObjectService,
+        encryption: EncryptionService,
+    ) -> Self {
+        Self { metadata, data, objects, encryption }
     }
 
     pub async fn create(&self, principal: &Principal, target: ObjectTarget, options: CreateOptions) -> Result<Begun> {
@@ -125,22 +129,20 @@ impl MultipartService {
         let rules = in_bucket.found.unwrap_or_default();
         let expiry = rules.upload_expiry(target.key.as_str(), fresh::unix_ms()).map(Expiry::from);
         let (bucket, upload, key) = (in_bucket.bucket.id, fresh::upload_id(), target.key.into_string());
-        let CreateOptions { headers, tags, checksum, lock, initiator, acl, is_encrypted, customer_key, storage_class } =
-            options;
-        let is_encrypted = match &customer_key {
-            Some(_) => {
-                CustomerKey::require_place(&self.metadata, in_bucket.owner, &in_bucket.bucket).await?;
-                false
-            }
-            None => is_encrypted || in_bucket.bucket.is_encrypted || self.data.encrypts_all(),
+        let CreateOptions { headers, tags, checksum, lock, initiator, acl, encryption, storage_class } = options;
+        let encryption = match encryption.in_bucket(&in_bucket.bucket) {
+            Encryption::None if self.data.encrypts_all() => Encryption::Cluster,
+            encryption => encryption,
         };
-        let customer_key = customer_key.as_ref().map(CustomerKey::new_check);
+        let mut of_version = VersionOptions { acl, storage_class, ..VersionOptions::default() };
+        let place = Place { user: principal.user, bucket: &in_bucket.bucket };
+        self.encryption.begin(&encryption, place, &mut of_version).await?;
+        let is_encrypted = encryption == Encryption::Cluster;
         if is_encrypted {
             self.metadata.require_encryption(&self.data).await?;
         }
         // Nodes with format level 1 do not know initiators. The policy alone then decides who may abort the upload.
         let initiator = initiator.filter(|_| self.metadata.level() >= Level(2));
-        let of_version = VersionOptions { acl, customer_key, storage_class };
         let change = match (self.metadata.storable(of_version).await?, initiator) {
             (options, initiator) if options.is_some() || is_encrypted => OwnerChange::CreateUploadWith {
                 options: options.unwrap_or_default(),
@@ -160,7 +162,7 @@ impl MultipartService {
             (_, None) => OwnerChange::CreateUpload { bucket, upload, key, headers, tags, checksum, lock },
         };
         match self.metadata.commit(in_bucket.owner, change).await? {
-            Outcome::UploadCreated { upload } => Ok(Begun { upload, expiry, is_encrypted }),
+            Outcome::UploadCreated { upload } => Ok(Begun { upload, expiry, encryption }),
             outcome => Err(Error::unexpected(outcome)),
         }
     }
@@ -182,21 +184,19 @@ impl MultipartService {
         if bound.is_some() && claimed.is_some() && bound != claimed {
             return Err(Error::Refused(Refusal::ChecksumAlgorithmMismatch));
         }
-        let writer = self.metadata.blob_writer(&self.data, open.owner, open.upload.is_encrypted, customer_key).await?;
+        let sealed_key = open.upload.options.sealed_key;
+        let own_key = self.encryption.open(sealed_key.as_ref(), customer_key).await?;
+        let writer = self.metadata.blob_writer(&self.data, open.owner, open.upload.is_encrypted, own_key).await?;
         let mut taken = body::take(body, writer, bound).await?;
-        let is_encrypted = taken.content.content.is_encrypted() && customer_key.is_none();
+        let encryption = Encryption::of_stored(taken.content.content.is_encrypted(), sealed_key.as_ref(), customer_key);
         if customer_key.is_some() {
             fresh::fill(&mut taken.md5);
         }
         let asked = claimed.or(bound).map(|_| taken.checksum.clone());
-        let stored = StoredPart { md5: taken.md5, checksum: asked, modified_ms: fresh::unix_ms(), is_encrypted };
-        let change = OwnerChange::PutPart {
-            bucket: open.bucket.id,
-            key: open.upload.key,
-            upload: open.upload.upload,
-            part: NewPart { number, content: taken.content, md5: taken.md5, checksum: Some(taken.checksum) },
-            quota_bytes: principal.quota_bytes,
-        };
+        let stored = StoredPart { md5: taken.md5, checksum: asked, modified_ms: fresh::unix_ms(), encryption };
+        let part = NewPart { number, content: taken.content, md5: taken.md5, checksum: Some(taken.checksum) };
+        let (key, upload) = (open.upload.key, open.upload.upload);
+        let change = OwnerChange::put_part(sealed_key, open.bucket.id, key, upload, part, principal.quota_bytes);
         self.metadata.commit(open.owner, change).await?;
         Ok(stored)
     }
@@ -238,7 +238,10 @@ impl MultipartService {
         if let (Some(sent), Some(upload)) = (&options.customer_key, &upload) {
             CustomerKey::check(Some(sent), upload.options.customer_key.as_ref())?;
         }
-        let is_encrypted = upload.as_ref().is_some_and(|upload| upload.is_encrypted);
+        let encryption = upload.as_ref().map(Encryption::of_upload).unwrap_or_default();
+        if let Some(name) = encryption.named_key() {
+            self.encryption.require_key(principal.user, name).await?;
+        }
         let tags = upload.map(|upload| upload.tags).unwrap_or_default();
         let expiry = lifecycle_service::of_written(rules.flatten(), target.target.key.as_str(), &tags);
         let complete = CompleteUpload {
@@ -255,10 +258,10 @@ impl MultipartService {
         if bucket_view::is_drive(&in_bucket.bucket) {
             let (metadata, owner, bucket) = (&self.metadata, in_bucket.owner, &in_bucket.bucket);
             let object = DriveBucket { metadata, principal, owner, bucket }.complete(complete).await?;
-            return Ok(Written { object, expiry: None, is_encrypted });
+            return Ok(Written { object, expiry: None, encryption });
         }
         match self.metadata.commit(in_bucket.owner, OwnerChange::CompleteUpload(complete)).await? {
-            Outcome::ObjectWritten(written) => Ok(Written { expiry: expiry(&written), object: written, is_encrypted }),
+            Outcome::ObjectWritten(written) => Ok(Written { expiry: expiry(&written), object: written, encryption }),
             outcome => Err(Error::unexpected(outcome)),
         }
     }

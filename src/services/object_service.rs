@@ -26,8 +26,8 @@ use onggi_cluster::metadata::view::MetadataView;
 use onggi_storage_engine::format::Level;
 
 use super::body::{Body, BodyClaims, ChecksumClaim};
-use super::customer_key::CustomerKey;
 use super::drive_bucket::DriveBucket;
+use super::encryption::{CustomerKey, Encryption, EncryptionService, Place};
 use super::error::{Error, Result};
 use super::found_object::{FoundObject, ObjectBytes};
 use super::metadata_access::{InBucket, MetadataAccess};
@@ -44,6 +44,7 @@ pub struct ObjectService {
     metadata: MetadataAccess,
     data: DataClient,
     content: ContentReader,
+    encryption: EncryptionService,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -56,10 +57,7 @@ pub struct PutOptions {
     pub acl: Option<Acl>,
     /// Kind of the event for notifications.
     pub event: EventKind,
-    /// Also encrypted if the bucket or the node says so.
-    pub is_encrypted: bool,
-    /// Encrypts with this key instead of that of the cluster.
-    pub customer_key: Option<CustomerKey>,
+    pub encryption: Encryption,
     pub storage_class: StorageClass,
 }
 
@@ -67,8 +65,7 @@ pub struct PutOptions {
 pub struct Written {
     pub object: ObjectWritten,
     pub expiry: Option<Expiry>,
-    /// Whether the cluster encrypted it.
-    pub is_encrypted: bool,
+    pub encryption: Encryption,
 }
 
 /// Options that are `None` keep the value of the source.
@@ -85,9 +82,8 @@ pub struct CopyOptions {
     pub lock: ObjectLock,
     pub acl: Option<Acl>,
     /// An encrypted source stays encrypted in any case.
-    pub is_encrypted: bool,
-    /// Never copied from the source; the same for the storage class.
-    pub customer_key: Option<CustomerKey>,
+    pub encryption: Encryption,
+    /// Never copied from the source.
     pub storage_class: StorageClass,
 }
 
@@ -108,9 +104,9 @@ pub struct Deletion {
 }
 
 impl ObjectService {
-    pub(super) fn new(metadata: MetadataAccess, data: DataClient) -> Self {
+    pub(super) fn new(metadata: MetadataAccess, data: DataClient, encryption: EncryptionService) -> Self {
         let content = ContentReader::new(metadata.clone(), data.clone());
-        Self { metadata, data, content }
+        Self { metadata, data, content, encryption }
     }
 
     /// Returns whether every new object is encrypted.
@@ -141,22 +137,19 @@ impl ObjectService {
         body: Body,
     ) -> Result<Written> {
         let InBucket { owner, bucket, found: rules } = admitted;
-        let customer_key = options.customer_key.as_ref();
-        if customer_key.is_some() {
-            CustomerKey::require_place(&self.metadata, owner, &bucket).await?;
-        }
-        let of_version = VersionOptions {
-            acl: options.acl,
-            customer_key: customer_key.map(CustomerKey::new_check),
-            storage_class: options.storage_class,
-        };
+        let mut encryption = options.encryption.in_bucket(&bucket);
+        let mut of_version =
+            VersionOptions { acl: options.acl, storage_class: options.storage_class, ..VersionOptions::default() };
+        let place = Place { user: principal.user, bucket: &bucket };
+        let own_key = self.encryption.begin(&encryption, place, &mut of_version).await?;
         let of_version = self.metadata.storable(of_version).await?;
         let expiry = lifecycle_service::of_written(rules, key.as_str(), &options.tags);
-        let is_encrypted = options.is_encrypted || bucket.is_encrypted;
-        let writer = self.metadata.blob_writer(&self.data, owner, is_encrypted, customer_key).await?;
+        let writer = self.metadata.blob_writer(&self.data, owner, encryption == Encryption::Cluster, own_key).await?;
         let mut taken = Box::pin(body::take(body, writer, None)).await?;
-        let is_encrypted = taken.content.content.is_encrypted() && customer_key.is_none();
-        if customer_key.is_some() {
+        if matches!(encryption, Encryption::None | Encryption::Cluster) {
+            encryption = Encryption::of_stored(taken.content.content.is_encrypted(), None, None);
+        }
+        if matches!(encryption, Encryption::Customer(_)) {
             // The MD5 would tell everybody who may list the bucket whether they know the body.
             fresh::fill(&mut taken.md5);
         }
@@ -181,7 +174,7 @@ impl ObjectService {
             (None, event) => self.write(owner, OwnerChange::PutObjectAs { event, put }).await?,
             (Some(options), event) => self.write(owner, OwnerChange::PutObjectWith { options, event, put }).await?,
         };
-        Ok(Written { expiry: expiry(&written), object: written, is_encrypted })
+        Ok(Written { expiry: expiry(&written), object: written, encryption })
     }
 
     /// Returns the bucket to write to, and its lifecycle rules. Fails early if the condition does not hold or the body
@@ -269,6 +262,11 @@ impl ObjectService {
         if is_refused {
             return Err(Error::AccessDenied);
         }
+        if let (Some(seen), VersionKind::Object(object)) = (&principal.tags_seen, &version.kind)
+            && **seen != object.tags
+        {
+            return Err(Error::Vanished);
+        }
         let VersionKind::Object(object) = version.kind else {
             return Err(Error::DeleteMarker { marker: Box::new(version), named });
         };
@@ -284,7 +282,8 @@ impl ObjectService {
             lock: version.lock,
             acl: version.options.acl.take(),
             expiry,
-            is_encrypted: is_encrypted && version.options.customer_key.is_none(),
+            is_encrypted,
+            sealed_key: version.options.sealed_key,
             customer_key_check: version.options.customer_key,
             customer_key: None,
             storage_class: version.options.storage_class,
@@ -296,7 +295,8 @@ impl ObjectService {
     /// Reads the data of a version. Returns `Vanished` if the version was replaced since it was found.
     pub async fn read(&self, found: &FoundObject, range: Range<u64>) -> Result<ObjectBytes> {
         CustomerKey::check(found.customer_key.as_ref(), found.customer_key_check.as_ref())?;
-        self.content.read_with(found.customer_key.as_ref(), &found.stored(), range).await
+        let own_key = self.encryption.open(found.sealed_key.as_ref(), found.customer_key.as_ref()).await?;
+        self.content.read_with(own_key, &found.stored(), range).await
     }
 
     /// Returns the parts of a completed multipart upload with numbers greater than `after`.
@@ -331,18 +331,23 @@ impl ObjectService {
             None => None,
         };
         let is_drive = bucket_view::is_drive(&admitted.bucket) || bucket_view::is_drive(&source.bucket);
-        let is_encrypted = options.is_encrypted || admitted.bucket.is_encrypted || self.encrypts_all();
-        let is_resealed = match (&source.customer_key, &options.customer_key) {
-            (None, None) => is_encrypted && !source.is_encrypted && source.object.bytes > 0,
-            (old, new) => old != new,
+        let may_share = admitted.owner == source.owner && !is_drive;
+        let asked = std::mem::take(&mut options.encryption).in_bucket(&admitted.bucket);
+        // Without the client's key, as when the page restores a version, the bytes can only be shared as they are.
+        let customer_key = source.customer_key_check.filter(|_| source.customer_key.is_none());
+        let (encryption, shares) = match customer_key {
+            Some(_) => (Encryption::Cluster, may_share),
+            None => self.encryption_of_copy(source, asked, may_share),
         };
-        if admitted.owner != source.owner || is_drive || is_resealed {
+        if !shares {
+            let options = CopyOptions { encryption, ..options };
             return self.copy_bytes(principal, source, admitted, target.key, options, checksum).await;
         }
         let InBucket { owner, bucket, found: rules } = admitted;
-        if options.customer_key.is_some() {
-            CustomerKey::require_place(&self.metadata, owner, &bucket).await?;
-        }
+        let (acl, storage_class) = (options.acl, options.storage_class);
+        let mut of_version = VersionOptions { acl, storage_class, customer_key, ..VersionOptions::default() };
+        let place = Place { user: principal.user, bucket: &bucket };
+        self.encryption.share(&encryption, source.sealed_key.as_ref(), place, &mut of_version).await?;
         let tags = options.tags.as_ref().unwrap_or(&source.object.tags);
         let expiry = lifecycle_service::of_written(rules, target.key.as_str(), tags);
         let copy = CopyObject {
@@ -359,17 +364,25 @@ impl ObjectService {
             random: fresh::random(),
             quota_bytes: principal.quota_bytes,
         };
-        let of_version = VersionOptions {
-            acl: options.acl,
-            customer_key: source.customer_key_check,
-            storage_class: options.storage_class,
-        };
         let change = match self.metadata.storable(of_version).await? {
             Some(options) => OwnerChange::CopyObjectWith { options, copy },
             None => OwnerChange::CopyObject(copy),
         };
         let written = self.write(owner, change).await?;
-        Ok(Written { expiry: expiry(&written), object: written, is_encrypted: source.is_encrypted })
+        Ok(Written { expiry: expiry(&written), object: written, encryption })
+    }
+
+    /// Returns the encryption of a copy, and whether it shares the bytes of its source. `may_share`: their records allow it.
+    fn encryption_of_copy(&self, source: &FoundObject, asked: Encryption, may_share: bool) -> (Encryption, bool) {
+        let old = source.encryption();
+        let new = match (asked, &old) {
+            (Encryption::None, Encryption::None) if !self.encrypts_all() => Encryption::None,
+            (Encryption::None, Encryption::Named(_)) if may_share => old.clone(),
+            (Encryption::None, _) => Encryption::Cluster,
+            (asked, _) => asked,
+        };
+        let is_alike = old == new || (old.named_key().is_some() && new.named_key().is_some());
+        (new, may_share && is_alike)
     }
 
     /// Copies the data of an object. This is required between two owners, between a drive and a bucket of objects, and
@@ -395,8 +408,7 @@ impl ObjectService {
             condition: options.condition,
             acl: options.acl,
             event: EventKind::Copy,
-            is_encrypted: options.is_encrypted || source.is_encrypted || source.customer_key.is_some(),
-            customer_key: options.customer_key,
+            encryption: options.encryption,
             storage_class: options.storage_class,
         };
         let mut body = self.read(source, 0..bytes).await?.into_body(bytes);

@@ -12,6 +12,7 @@ use std::time::Instant;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account;
 use onggi_cluster::metadata::bucket::{self, BucketPolicyRecord, BucketRecord, Ownership};
+use onggi_cluster::metadata::named_key::DEFAULT_KEY;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_storage_engine::format::Level;
 
@@ -99,7 +100,8 @@ impl PolicyService {
         }
         let record = in_bucket.found.unwrap_or_default();
         let mut access = BucketAccess::new(host.user, parse(&record, bucket)?, record);
-        let BucketRecord { name, location, log_target, .. } = in_bucket.bucket;
+        let BucketRecord { name, location, log_target, encryption, .. } = in_bucket.bucket;
+        access.default_key = encryption.named_key().map(str::to_owned);
         access.log = log_target.map(|target| Arc::new(LoggedBucket { owner: host.user, name, location, target }));
         Ok(access)
     }
@@ -237,6 +239,7 @@ impl PolicyService {
             access_key: String::new(),
             quota_bytes: owner.quota_bytes,
             needs: None,
+            tags_seen: None,
             limits: None,
         });
         self.hosts.put(now, bucket.as_str().to_owned(), host.clone());
@@ -301,6 +304,19 @@ impl Guest {
         limits.is_none_or(|limits| limits.allow(Requester { bucket, account_name: None, ..self.requester() }, ask))
     }
 
+    /// Returns whether the sender may read or write under a named key, where the bucket admits them. As on AWS, the default
+    /// key needs no permission, and anonymous requests get none.
+    pub fn may_use_key(&self, action: Action, name: &str) -> bool {
+        let ask = PolicyRequest { action, target: AskTarget::NamedKey(name.to_owned()) };
+        self.user().is_some() && (name == DEFAULT_KEY || self.key_allows(&self.bucket, &ask))
+    }
+
+    /// Returns whether the decision depends on the tags that an object has.
+    pub fn asks_for_tags(&self) -> bool {
+        let limits = self.sender.principal.as_ref().and_then(|principal| principal.limits.as_ref());
+        self.access.asks_for_tags() || limits.is_some_and(|limits| limits.asks_for_tags())
+    }
+
     /// Returns whether the sender may open an object to others.
     pub fn may_open(&self, key: &ObjectKey) -> bool {
         let ask = PolicyRequest { action: Action::PutObjectAcl, target: AskTarget::Object(key.clone()) };
@@ -362,6 +378,7 @@ mod tests {
             access_key: String::new(),
             quota_bytes: None,
             needs: None,
+            tags_seen: None,
             limits: None,
         }
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use onggi_cluster::id::{OwnerKey, UserId};
 use onggi_cluster::metadata::account::UserRecord;
+use onggi_cluster::metadata::object::Pairs;
 
 use super::access::ObjectGrant;
 use super::key_limits::{IamIdentity, KeyLimits};
@@ -21,6 +22,8 @@ pub struct Principal {
     /// Set if the request may only use an object whose ACL gives this to its sender. Services then refuse everything
     /// else.
     pub needs: Option<ObjectGrant>,
+    /// Set if a policy has decided by these tags of the object. Services then find no object with others.
+    pub tags_seen: Option<Arc<Pairs>>,
     /// Set if the access key may do less than its user. Services refuse such a principal, until `PolicyService::admit` has
     /// checked the limits.
     pub limits: Option<Arc<KeyLimits>>,
@@ -56,6 +59,7 @@ impl Principal {
             access_key,
             quota_bytes: user.quota_bytes,
             needs: None,
+            tags_seen: None,
             limits: None,
         }
     }

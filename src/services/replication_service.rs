@@ -4,7 +4,7 @@
 
 use std::collections::HashSet;
 
-use onggi_cluster::metadata::bucket::{BucketRecord, Versioning};
+use onggi_cluster::metadata::bucket::{BucketRecord, DefaultKey, Versioning};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::region;
@@ -104,9 +104,7 @@ impl ReplicationService {
         }
         let name = BucketName::parse(&destination.bucket)?;
         match self.metadata.read_bucket(principal, &name, |_, _, _| Ok(())).await {
-            Ok(found) if found.bucket.is_encrypted && !source.is_encrypted => {
-                Err(DestinationFault::SourceIsPlain.into())
-            }
+            Ok(found) if encrypts(&found.bucket) && !encrypts(source) => Err(DestinationFault::SourceIsPlain.into()),
             Ok(found) => require_versioning(&found.bucket, DestinationFault::NotVersioned.into()),
             Err(Error::Refused(Refusal::NoSuchBucket)) => Err(DestinationFault::Missing.into()),
             Err(error) => Err(error),
@@ -118,6 +116,10 @@ impl ReplicationService {
         let known = self.metadata.read_system(move |view| region::query::region(view, &sought)).await?;
         known.map(drop).ok_or_else(|| DestinationFault::NoSuchRegion(name.to_owned()).into())
     }
+}
+
+fn encrypts(bucket: &BucketRecord) -> bool {
+    bucket.encryption.default_key != DefaultKey::None
 }
 
 /// Fails if the bucket does not have versioning. A drive has revisions instead, which no rule can send or receive.

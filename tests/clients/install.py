@@ -16,6 +16,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 DEBIAN_PACKAGES = ["rclone", "restic"]
+CONDA_PACKAGES = ["opentofu", "vault"]
 
 
 class InstallError(Exception):
@@ -43,7 +44,7 @@ class Clients:
     @property
     def path(self) -> str:
         """A PATH that finds the clients of the cache first."""
-        folders = [self.root / "python" / "bin", self.root / "debian" / "usr" / "bin"]
+        folders = [self.root / "python" / "bin", self.root / "debian" / "usr" / "bin", self.root / "conda" / "prefix" / "bin"]
         return os.pathsep.join([*map(str, folders), os.environ.get("PATH", os.defpath)])
 
 
@@ -62,6 +63,7 @@ def install(root: Path, refresh: bool = False) -> Clients:
         ("maestral", maestral.read_bytes(), partial(_install_python, requirements=maestral)),
         ("javascript", (HERE / "javascript" / "package.json").read_bytes(), _install_javascript),
         ("debian", " ".join(DEBIAN_PACKAGES).encode(), _install_debian),
+        ("conda", " ".join(CONDA_PACKAGES).encode(), _install_conda),
     ]
     for name, wanted, step in steps:
         folder = root / name
@@ -114,6 +116,17 @@ def _install_debian(folder: Path) -> None:
     for package in folder.glob("*.deb"):
         _run(["dpkg", "-x", str(package), str(folder)], by_hand)
         package.unlink()
+
+
+def _install_conda(folder: Path) -> None:
+    """Debian does not have these programs."""
+    if shutil.which("tofu") and shutil.which("vault"):
+        return
+    if shutil.which("micromamba") is None:
+        raise InstallError("install micromamba, or OpenTofu and Vault, so that they are on the PATH")
+    channel = ["--override-channels", "--channel", "conda-forge"]
+    command = ["micromamba", "create", "--yes", "--quiet", "--prefix", str(folder / "prefix"), *channel, *CONDA_PACKAGES]
+    _run(command, " ".join(command))
 
 
 def _run_as_root(command: list[str], by_hand: str | None = None) -> None:

@@ -2,10 +2,14 @@
 
 import io
 import os
+from pathlib import Path
+import os
 
 import pytest
+import requests
 from botocore.exceptions import ClientError
 
+from drive_user import PASSWORD, s3_of, sign_up
 from payload import MIB, payload
 
 KEY, OTHER_KEY = os.urandom(32), os.urandom(32)
@@ -36,6 +40,20 @@ def test_boto3(s3, bucket):
     assert s3.get_object(Bucket=bucket, Key="copy", Range="bytes=9000000-9000009", **sse_c(OTHER_KEY))["Body"].read() == data[9000000:9000010]
     assert code(s3.get_object, Bucket=bucket, Key="copy", **sse_c(KEY)) == "AccessDenied"
     assert code(s3.get_object, Bucket=bucket, Key="copy") == "InvalidRequest"
+
+
+def test_the_page_restores_a_version_without_its_key(https_server):
+    binary = Path(os.environ["ONGGI_BIN"])
+    user, s3 = sign_up(binary, https_server, "restorer"), s3_of(binary, https_server, "restorer")
+    s3.create_bucket(Bucket="restored")
+    s3.put_bucket_versioning(Bucket="restored", VersioningConfiguration={"Status": "Enabled"})
+    version = s3.put_object(Bucket="restored", Key="k", Body=b"jar", **sse_c(KEY))["VersionId"]
+    s3.put_object(Bucket="restored", Key="k")
+    page = requests.Session()
+    page.trust_env, page.verify = False, str(https_server.endpoint.ca_file)
+    page.headers["X-Onggi-Csrf"] = page.post(f"{https_server.web}/console/session", json={"user": user.name, "password": PASSWORD}).json()["csrf"]
+    page.post(f"{https_server.web}/account/buckets/restored/restore", json={"key": "k", "version": version}).raise_for_status()
+    assert s3.get_object(Bucket="restored", Key="k", **sse_c(KEY))["Body"].read() == b"jar"
 
 
 def test_aws_cli(run, endpoint, bucket, tmp_path):

@@ -2,8 +2,10 @@
 
 import json
 import os
-from contextlib import contextmanager
+import ssl
+from contextlib import closing, contextmanager
 from datetime import UTC, datetime, timedelta
+from http.client import HTTPSConnection
 from pathlib import Path
 
 from drive_user import administer, endpoint_of
@@ -117,3 +119,33 @@ def test_another_account_cannot_choose_its_user_name(https_server):
     with iam_user(endpoint_of(binary, https_server, "bob"), EVERYTHING, name="ana") as of_bob:
         assert code_of(of_bob.put_object, Bucket="homes", Key="ana/a") == "AccessDenied"
         of_bob.put_object(Bucket="homes", Key="bob/a")
+
+
+def test_a_policy_decides_by_the_tags_of_an_object(endpoint, s3, bucket, fetch):
+    enable_versioning(s3, bucket)
+    shown = s3.put_object(Bucket=bucket, Key="a", Tagging="Open=yes")["VersionId"]
+    for key, tags in [("a", "Open=no"), ("b", "Open=yes"), ("c", "")]:
+        s3.put_object(Bucket=bucket, Key=key, Tagging=tags)
+    tagged = {"Effect": "Allow", "Resource": f"arn:aws:s3:::{bucket}/*", "Condition": {"StringEquals": {"s3:ExistingObjectTag/Open": "yes"}}}
+    s3.put_bucket_policy(Bucket=bucket, Policy=policy(tagged | {"Principal": "*", "Action": ["s3:GetObject", "s3:GetObjectVersion"]}))
+    paths = ["a", f"a?versionId={shown}", "b", "c", "missing"]
+    assert [fetch(f"{endpoint.url}/{bucket}/{path}")[0] for path in paths] == [403, 200, 200, 403, 403]
+    with iam_user(endpoint, tagged | {"Action": "s3:GetObject*"}, EVERYTHING | {"Action": "s3:PutObject*"}) as limited:
+        limited.copy_object(Bucket=bucket, Key="copy", CopySource=f"{bucket}/b")
+        assert code_of(limited.copy_object, Bucket=bucket, Key="b", CopySource=f"{bucket}/a") == "AccessDenied"
+    with iam_user(endpoint, EVERYTHING, tagged | {"Effect": "Deny", "Action": "s3:GetObject"}) as limited:
+        assert code_of(limited.rename_object, Bucket=bucket, Key="free", RenameSource="b") == "AccessDenied"
+    deleting = policy(tagged | {"Principal": "*", "Effect": "Deny", "Action": "s3:DeleteObject"})
+    assert code_of(s3.put_bucket_policy, Bucket=bucket, Policy=deleting) == "NotImplemented"
+
+
+def test_a_policy_demands_a_version_of_tls(endpoint, s3, bucket):
+    s3.put_object(Bucket=bucket, Key="a", ACL="public-read")
+    old = deny("s3:GetObject", f"{bucket}/*", Principal="*", Condition={"NumericLessThan": {"s3:TlsVersion": 1.3}})
+    s3.put_bucket_policy(Bucket=bucket, Policy=policy(old))
+    for version, status in [(ssl.TLSVersion.TLSv1_2, 403), (ssl.TLSVersion.TLSv1_3, 200)]:
+        context = ssl.create_default_context(cafile=str(endpoint.ca_file))
+        context.maximum_version = version
+        with closing(HTTPSConnection(endpoint.host, context=context, timeout=60)) as connection:
+            connection.request("GET", f"/{bucket}/a")
+            assert connection.getresponse().status == status

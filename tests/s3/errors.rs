@@ -23,7 +23,7 @@ async fn who_asks_must_be_proven() {
 async fn what_is_not_enforced_is_refused() {
     let (client, bucket) = test_bucket().await;
     let put = || client.put_object().bucket(&bucket).key("k").body(ByteStream::from_static(b"x"));
-    let encrypted = put().server_side_encryption(ServerSideEncryption::AwsKms).send().await;
+    let encrypted = put().server_side_encryption(ServerSideEncryption::AwsKmsDsse).send().await;
     assert_eq!((status(&encrypted), code(&encrypted)), (501, "NotImplemented".to_owned()));
     assert_eq!(code(&put().storage_class(StorageClass::Glacier).send().await), "InvalidStorageClass");
     assert_eq!(status(&client.head_object().bucket(&bucket).key("k").send().await), 404, "nothing was stored");

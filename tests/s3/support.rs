@@ -107,7 +107,7 @@ pub async fn start() -> Server {
     let engine = StorageEngine::open(engine, Environment::real()).await.unwrap();
     let cluster = Cluster::start(options, engine).await.unwrap();
     let membership = Membership::new([1; 16], MASTER_KEY, cluster.metadata(), Environment::real());
-    let services = Services::new(cluster.metadata(), cluster.data(), &MASTER_KEY.0, membership);
+    let services = Services::new(cluster.metadata(), cluster.data(), &MASTER_KEY.0, membership, Default::default());
     let root = KeyPair::generate();
     services.identity.initialize("test", &root).await.unwrap();
     let other = NewUser { name: "other".to_owned(), admin: false, quota_bytes: Some(50_000_000) };
@@ -148,7 +148,11 @@ async fn serve(listener: TcpListener, api: S3Api, tls: bool) {
             let id: Arc<str> = format!("{:016X}", NUMBER.fetch_add(1, Ordering::Relaxed)).into();
             let source = Proxies::default().client(peer.ip(), None, request.headers()).known();
             let request = request.map(|body| body.map_err(Into::into).boxed());
-            async move { Ok::<_, std::convert::Infallible>(api.handle(request, RequestInfo { id, tls, source }).await) }
+            async move {
+                Ok::<_, std::convert::Infallible>(
+                    api.handle(request, RequestInfo { id, tls, tls_version: None, source }).await,
+                )
+            }
         });
         tokio::spawn(async move {
             let _ = hyper::server::conn::http1::Builder::new()

@@ -3,6 +3,7 @@
 
 pub(crate) mod apply;
 pub mod iam;
+pub mod person;
 pub mod query;
 
 use std::fmt;

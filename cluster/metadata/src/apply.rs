@@ -22,7 +22,7 @@ use crate::system_change::SystemChange;
 use crate::tree::apply::{Begin, member};
 use crate::upload::apply::{At, NewUpload};
 use crate::view::MetadataView;
-use crate::{account, acl, lifecycle, membership, object, region, replication, tree, upload, volume};
+use crate::{account, acl, lifecycle, membership, named_key, object, region, replication, tree, upload, volume};
 
 mod applier;
 mod draft;
@@ -128,6 +128,8 @@ fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decisio
             account::iam::change_iam_user(draft, *account, name, change)
         }
         SystemChange::CreateLimitedKey { key } => account::iam::create_limited_key(draft, key),
+        SystemChange::ChangeNamedKey { name, change } => named_key::change(draft, name, change),
+        SystemChange::ChangePerson(change) => account::person::change(draft, change),
         SystemChange::ReserveBucketName { name, owner, location, object_lock } => {
             bucket::name::reserve(draft, name, *owner, location, *object_lock)
         }
@@ -318,7 +320,11 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
             upload::apply::create_upload(draft, owner, *bucket, &new)
         }
         OwnerChange::PutPart { bucket, key, upload, part, quota_bytes } => {
-            upload::apply::put_part(draft, owner, *bucket, At { key, upload: *upload }, part, *quota_bytes)
+            upload::apply::put_part(draft, owner, *bucket, At { key, upload: *upload }, part, None, *quota_bytes)
+        }
+        OwnerChange::PutSealedPart { sealed_key, bucket, key, upload, part, quota_bytes } => {
+            let at = At { key, upload: *upload };
+            upload::apply::put_part(draft, owner, *bucket, at, part, Some(sealed_key), *quota_bytes)
         }
         OwnerChange::CompleteUpload(complete) => upload::complete::complete_upload(draft, owner, complete),
         OwnerChange::AbortUpload { bucket, key, upload } => {

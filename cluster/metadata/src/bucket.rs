@@ -47,9 +47,8 @@ pub struct BucketRecord {
     pub has_lifecycle: bool,
     /// Whether there is a `NotificationRecord`. Changes of objects only look it up if there is.
     pub has_notifications: bool,
-    /// Whether new objects are encrypted, also those whose request does not ask for it.
     #[since(level = 2)]
-    pub is_encrypted: bool,
+    pub encryption: BucketEncryption,
     /// Limit for `Counters::bytes`, in addition to the quota of the owner.
     #[since(level = 2)]
     pub quota_bytes: Option<u64>,
@@ -59,6 +58,38 @@ pub struct BucketRecord {
     /// The website configuration as canonical XML, already validated. Empty if there is none.
     #[since(level = 2)]
     pub website: Bytes,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Field)]
+pub struct BucketEncryption {
+    pub default_key: DefaultKey,
+    /// Told to clients as they chose it. Every named key saves the calls that a bucket key does.
+    pub has_bucket_key: bool,
+    /// New objects with a key of the client are refused.
+    pub blocks_customer_keys: bool,
+}
+
+/// The key of new objects whose request names none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Field)]
+pub enum DefaultKey {
+    #[default]
+    #[tag(0)]
+    None,
+    #[tag(1)]
+    Cluster,
+    /// The id of a named key as the client wrote it (`named_key::name_in`).
+    #[tag(2)]
+    Named(String),
+}
+
+impl BucketEncryption {
+    /// Returns the name of the default key, if it is a named one.
+    pub fn named_key(&self) -> Option<&str> {
+        match &self.default_key {
+            DefaultKey::Named(id) => Some(crate::named_key::name_in(id)),
+            DefaultKey::None | DefaultKey::Cluster => None,
+        }
+    }
 }
 
 /// A place for access logs: a bucket of the same owner.
@@ -97,7 +128,7 @@ impl BucketRecord {
             object_lock: None,
             has_lifecycle: false,
             has_notifications: false,
-            is_encrypted: false,
+            encryption: BucketEncryption::default(),
             quota_bytes: None,
             log_target: None,
             website: Bytes::new(),
@@ -199,9 +230,9 @@ pub enum BucketSetting {
     /// The default for new versions. Also enables Object Lock, which cannot be disabled again.
     #[tag(41)]
     ObjectLock(Option<DefaultRetention>),
-    /// Applies to new objects whose request does not ask for it.
+    /// Applies to new objects.
     #[tag(88)]
-    Encryption(bool),
+    Encryption(BucketEncryption),
     /// In bytes; `None` removes it.
     #[tag(89)]
     Quota(Option<u64>),
@@ -238,7 +269,7 @@ impl BucketSetting {
             Self::Tags(tags) => bucket.record.tags.clone_from(tags),
             Self::Cors(cors) => bucket.record.cors.clone_from(cors),
             Self::ObjectLock(default_retention) => set_object_lock(&mut bucket, *default_retention)?,
-            Self::Encryption(is_encrypted) => bucket.record.is_encrypted = *is_encrypted,
+            Self::Encryption(encryption) => bucket.record.encryption.clone_from(encryption),
             Self::Quota(quota_bytes) => bucket.record.quota_bytes = *quota_bytes,
             Self::Logging(target) => bucket.record.log_target.clone_from(target),
             Self::Website(website) => bucket.record.website.clone_from(website),

@@ -16,6 +16,7 @@ pub mod key;
 pub mod lifecycle;
 pub mod limits;
 pub mod membership;
+pub mod named_key;
 pub mod names;
 pub mod notification;
 pub mod object;

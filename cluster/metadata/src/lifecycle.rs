@@ -51,14 +51,21 @@ impl Place {
 }
 
 impl LifecycleRecord {
+    pub fn day_ms(&self) -> u64 {
+        match self.options {
+            LifecycleOptions::Usual { .. } => DAY_MS,
+            LifecycleOptions::ShortDays { day_ms, .. } => day_ms.max(1),
+        }
+    }
+
     /// Returns when an object expires that is the latest version of its key.
     pub fn object_expiry(&self, key: &str, object: ObjectTraits<'_>, modified_ms: u64) -> Option<Expiry<'_>> {
-        self.first(key, Some(object), |rule| rule.object_ends(modified_ms))
+        self.first(key, Some(object), |rule| rule.object_ends(modified_ms, self.day_ms()))
     }
 
     /// Returns when an upload in progress expires.
     pub fn upload_expiry(&self, key: &str, initiated_ms: u64) -> Option<Expiry<'_>> {
-        self.first(key, None, |rule| rule.upload_days.map(|days| midnight_after(initiated_ms, days)))
+        self.first(key, None, |rule| rule.upload_days.map(|days| midnight_after(initiated_ms, days, self.day_ms())))
     }
 
     /// Whether the version has expired and may be deleted.
@@ -70,11 +77,11 @@ impl LifecycleRecord {
         let expiry = match (place, object) {
             (Place::Latest { .. }, Some(object)) => self.object_expiry(key, object, version.modified_ms),
             (Place::Latest { is_alone: true }, None) => {
-                self.first(key, None, |rule| rule.marker_ends(version.modified_ms))
+                self.first(key, None, |rule| rule.marker_ends(version.modified_ms, self.day_ms()))
             }
             (Place::Latest { is_alone: false }, None) => None,
             (Place::Noncurrent { since_ms, newer }, object) => {
-                self.first(key, object, |rule| rule.noncurrent_ends(since_ms, newer))
+                self.first(key, object, |rule| rule.noncurrent_ends(since_ms, newer, self.day_ms()))
             }
         };
         // The latest object is only hidden by a delete marker, so its lock does not matter.
@@ -121,26 +128,26 @@ impl LifecycleRecord {
 }
 
 impl LifecycleRule {
-    fn object_ends(&self, modified_ms: u64) -> Option<u64> {
+    fn object_ends(&self, modified_ms: u64, day_ms: u64) -> Option<u64> {
         match self.expiration? {
-            Expiration::Days(days) => Some(midnight_after(modified_ms, days)),
+            Expiration::Days(days) => Some(midnight_after(modified_ms, days, day_ms)),
             Expiration::Date(at_ms) => Some(at_ms),
             Expiration::DeleteMarkers(_) => None,
         }
     }
 
     /// Returns when a delete marker expires that is the only version of its key.
-    fn marker_ends(&self, modified_ms: u64) -> Option<u64> {
+    fn marker_ends(&self, modified_ms: u64, day_ms: u64) -> Option<u64> {
         match self.expiration? {
             Expiration::DeleteMarkers(wanted) => wanted.then_some(modified_ms),
-            Expiration::Days(_) | Expiration::Date(_) => self.object_ends(modified_ms),
+            Expiration::Days(_) | Expiration::Date(_) => self.object_ends(modified_ms, day_ms),
         }
     }
 
-    fn noncurrent_ends(&self, since_ms: u64, newer: u32) -> Option<u64> {
+    fn noncurrent_ends(&self, since_ms: u64, newer: u32, day_ms: u64) -> Option<u64> {
         let noncurrent = self.noncurrent?;
         let is_kept = noncurrent.kept.is_some_and(|kept| newer < kept);
-        (!is_kept).then(|| midnight_after(since_ms, noncurrent.days))
+        (!is_kept).then(|| midnight_after(since_ms, noncurrent.days, day_ms))
     }
 }
 
@@ -161,8 +168,8 @@ impl LifecycleFilter {
 }
 
 /// For example, 3 days from the 15th, 10:30, is the 19th, 00:00.
-fn midnight_after(from_ms: u64, days: u32) -> u64 {
-    (from_ms / DAY_MS + u64::from(days) + 1) * DAY_MS
+fn midnight_after(from_ms: u64, days: u32, day_ms: u64) -> u64 {
+    (from_ms / day_ms + u64::from(days) + 1).saturating_mul(day_ms)
 }
 
 /// Whether replication still has to send the version, or has given up. Then this may be the only copy.
@@ -177,7 +184,29 @@ fn is_awaited(state: ReplicationState) -> bool {
 #[record("lifecycle record")]
 pub struct LifecycleRecord {
     pub rules: Vec<LifecycleRule>,
-    pub small_objects: SmallObjects,
+    pub options: LifecycleOptions,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub enum LifecycleOptions {
+    #[tag(of = small_objects)]
+    Usual { small_objects: SmallObjects },
+    /// For tests of applications. Needs format level 2.
+    #[tag(2)]
+    ShortDays { small_objects: SmallObjects, day_ms: u64 },
+}
+
+impl LifecycleOptions {
+    pub fn small_objects(self) -> SmallObjects {
+        let (Self::Usual { small_objects } | Self::ShortDays { small_objects, .. }) = self;
+        small_objects
+    }
+}
+
+impl Default for LifecycleOptions {
+    fn default() -> Self {
+        Self::Usual { small_objects: SmallObjects::default() }
+    }
 }
 
 /// Which small objects Amazon S3 leaves in their storage class. There is only one class here, so it has no effect.

@@ -28,6 +28,14 @@ pub const IAM_VERSIONS_BYTES: usize = 32 << 10;
 pub const IAM_POLICY_BYTES: usize = 20 << 10;
 pub const IAM_NAME_BYTES: usize = 128;
 pub const IAM_PATH_BYTES: usize = 512;
+pub const NAMED_KEY_NAME_BYTES: usize = 128;
+/// Enough for a rotation each week in twenty years.
+pub const NAMED_KEY_VERSIONS: usize = 1000;
+const WRAPPED_KEY_BYTES: usize = 512;
+/// In Base64.
+pub const ENCRYPTION_CONTEXT_BYTES: usize = 2048;
+/// Some identity providers issue whole JSON Web Tokens.
+pub const REFRESH_TOKEN_BYTES: usize = 8 << 10;
 pub const REDIRECT_URI_BYTES: usize = 2000;
 pub const ACCESS_KEY_BYTES: usize = 128;
 pub const SECRET_KEY_BYTES: usize = 256;
@@ -98,7 +106,7 @@ const SEAL_BYTES: usize = 64;
 
 static TABLE: &[Row] = &[
     row("the name of the cluster", 64, &["InitializeCluster.cluster_name"]),
-    row("the user name", characters(USER_NAME_CHARACTERS), &["CreateUser.name", "MirroredUser.name"]),
+    row("the user name", characters(USER_NAME_CHARACTERS), &["CreateUser.name", "MirroredUser.name", "Vouched.name"]),
     row(
         "the access key",
         ACCESS_KEY_BYTES,
@@ -120,6 +128,18 @@ static TABLE: &[Row] = &[
             "Unlink.from",
         ],
     ),
+    row(
+        "the name of the encryption key",
+        NAMED_KEY_NAME_BYTES,
+        &["ChangeNamedKey.name", "CreateKey.outside", "SealedKey.name"],
+    ),
+    row("the id of the encryption key", 2 * NAMED_KEY_NAME_BYTES, &["DefaultKey.Named"]),
+    row("the wrapped key", WRAPPED_KEY_BYTES, &["CreateKey.wrapped", "RotateKey.first", "SealedKey.sealed"]),
+    row("the versions of the key", (NAMED_KEY_VERSIONS + 1) * WRAPPED_KEY_BYTES, &["RotateKey.versions"]),
+    row("the encryption context", ENCRYPTION_CONTEXT_BYTES, &["SealedKey.context"]),
+    // An issuer, and a subject of up to 255 characters (OpenID Connect Core 1.0 §2).
+    row("the subject", 1024, &["Vouched.subject"]),
+    row("the refresh token", REFRESH_TOKEN_BYTES + SEAL_BYTES, &["Vouched.sealed_token", "EndCheck.sealed_token"]),
     row("the path of the IAM user", IAM_PATH_BYTES, &["Create.path"]),
     row(
         "the policy",
@@ -214,6 +234,7 @@ static TABLE: &[Row] = &[
             "CreateUploadWith.key",
             "SetObjectAcl.key",
             "PutPart.key",
+            "PutSealedPart.key",
             "CompleteUpload.key",
             "AbortUpload.key",
             "CompleteFile.key",

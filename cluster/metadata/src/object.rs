@@ -12,6 +12,7 @@ pub(crate) mod versions;
 use crate::acl::Acl;
 use crate::field::{Field, Record};
 use crate::id::{BlobId, BucketId, UploadId, VersionId};
+use crate::named_key::SealedKey;
 use crate::object::lock::ObjectLock;
 use crate::outcome::ObjectWritten;
 use crate::replication::Replication;
@@ -41,6 +42,8 @@ pub struct VersionOptions {
     pub acl: Option<Acl>,
     /// `None`: the version can be read without a key of the client.
     pub customer_key: Option<CustomerKeyCheck>,
+    /// Set if the version is encrypted under a named key.
+    pub sealed_key: Option<SealedKey>,
     pub storage_class: StorageClass,
 }
 

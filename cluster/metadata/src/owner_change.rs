@@ -6,6 +6,7 @@ use crate::bucket::{BucketSetting, ClearBucket};
 use crate::field::Field;
 use crate::id::{BucketId, EntryId, GrantId, UploadId, UserId, VersionId};
 use crate::lifecycle::{ExpireVersions, SetLifecycle};
+use crate::named_key::SealedKey;
 use crate::notification::{EventKind, SetNotifications, SettleEvents};
 use crate::object::command::{CopyObject, DeleteObject, PutObject, VersionSelector, WriteCondition};
 use crate::object::lock::{ObjectLock, Retention};
@@ -128,6 +129,16 @@ pub enum OwnerChange {
     },
     #[tag(12)]
     PutPart { bucket: BucketId, key: String, upload: UploadId, part: NewPart, quota_bytes: Option<u64> },
+    /// Like `PutPart`, for an upload that has this sealed key.
+    #[tag(92)]
+    PutSealedPart {
+        sealed_key: SealedKey,
+        bucket: BucketId,
+        key: String,
+        upload: UploadId,
+        part: NewPart,
+        quota_bytes: Option<u64>,
+    },
     #[tag(13)]
     CompleteUpload(CompleteUpload),
     #[tag(14)]
@@ -194,4 +205,21 @@ pub enum OwnerChange {
     DropBucket { bucket: BucketId },
     #[tag(71)]
     ClearBucket(ClearBucket),
+}
+
+impl OwnerChange {
+    /// Returns `PutSealedPart` for an upload with a sealed key, and `PutPart` for others.
+    pub fn put_part(
+        sealed_key: Option<SealedKey>,
+        bucket: BucketId,
+        key: String,
+        upload: UploadId,
+        part: NewPart,
+        quota_bytes: Option<u64>,
+    ) -> Self {
+        match sealed_key {
+            Some(sealed_key) => Self::PutSealedPart { sealed_key, bucket, key, upload, part, quota_bytes },
+            None => Self::PutPart { bucket, key, upload, part, quota_bytes },
+        }
+    }
 }

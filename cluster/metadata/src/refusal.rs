@@ -172,6 +172,13 @@ refusals! {
     152 => NodeHoldsVolumes { volumes: u32 } (
         "{volumes} volumes are on the node or being moved to it; drain it and wait until it is empty"
     ),
+    160 => NoSuchNamedKey ("there is no such encryption key; `onggi admin encryption-key list` shows them"),
+    161 => NamedKeyExists ("there is already an encryption key with this name"),
+    162 => StaleNamedKey ("the encryption key was changed in the meantime; try again"),
+    163 => NamedKeyEnabled ("objects under a deleted key are lost: disable it first, and see that nothing needs it"),
+    164 => TooManyKeyVersions { max: u64 } ("an encryption key cannot have more than {max} versions: create another one"),
+    /// Another node checks the person, or a sign-in was faster.
+    170 => StalePerson ("the record of the person was changed in the meantime"),
 }
 
 fn too_few_nodes(needed: u32) -> String {

@@ -9,6 +9,7 @@ use onggi_storage_engine::format::{Decoder, Encoder};
 
 use crate::field::{Field, Record};
 use crate::id::{BucketId, UploadId, VersionId};
+use crate::named_key::SealedKey;
 use crate::object::command::NewContent;
 use crate::object::{Checksum, ETag, ObjectHeaders, Pairs};
 use crate::upload::PartReference;
@@ -274,6 +275,9 @@ pub enum ReplicaContent {
     /// The bytes came in pieces, as an upload of the same key.
     #[tag(3)]
     Upload { upload: UploadId, parts: Vec<PartReference> },
+    /// Like `New`, under a named key.
+    #[tag(4)]
+    Sealed { content: NewContent, sealed_key: SealedKey },
 }
 
 #[derive(Clone, Debug, PartialEq, Field)]

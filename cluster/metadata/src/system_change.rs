@@ -4,11 +4,13 @@ use onggi_storage_engine::error::Result;
 use onggi_storage_engine::format::{Decoder, Encoder, Level, Record};
 
 use crate::account::iam::{IamChange, LimitedKeyRecord};
+use crate::account::person::PersonChange;
 use crate::account::{AccessKeyRecord, SetPassword};
 use crate::field::Field;
 use crate::id::{BucketId, GroupId, HostId, NodeId, OwnerKey, RequestId, TokenId, UserId, VolumeId};
 use crate::membership::partition_map::PartitionMap;
 use crate::membership::{AuthorityRecord, GroupRecord, NewNode, NodeUpdate, RangeRecord};
+use crate::named_key::KeyChange;
 use crate::notification::NotificationTargetRecord;
 use crate::region::{AccountsReport, HomeRevision, MirrorUser, NewRegion, RegionUpdate};
 
@@ -154,6 +156,10 @@ pub enum SystemChange {
     /// `UpdateAccessKey` and `DeleteAccessKey` also change limited keys.
     #[tag(91)]
     CreateLimitedKey { key: LimitedKeyRecord },
+    #[tag(92)]
+    ChangeNamedKey { name: String, change: KeyChange },
+    #[tag(93)]
+    ChangePerson(PersonChange),
 }
 
 impl Field for PartitionMap {

@@ -50,11 +50,13 @@ fn write_for(change: &Change) -> WriteFor {
 
 fn of_owner(change: &OwnerChange) -> WriteFor {
     match change {
-        OwnerChange::PutObject(put) | OwnerChange::PutObjectAs { put, .. } => of_content(&put.content),
-        OwnerChange::CopyObject(_) => WriteFor::Naming,
-        OwnerChange::PutPart { part, .. } => of_content(&part.content),
+        OwnerChange::PutObject(put) | OwnerChange::PutObjectAs { put, .. } | OwnerChange::PutObjectWith { put, .. } => {
+            of_content(&put.content)
+        }
+        OwnerChange::CopyObject(_) | OwnerChange::CopyObjectWith { .. } => WriteFor::Naming,
+        OwnerChange::PutPart { part, .. } | OwnerChange::PutSealedPart { part, .. } => of_content(&part.content),
         OwnerChange::PutReplica(put) => match &put.content {
-            ReplicaContent::New(content) => of_content(content),
+            ReplicaContent::New(content) | ReplicaContent::Sealed { content, .. } => of_content(content),
             ReplicaContent::SameAs { .. } => WriteFor::Naming,
             ReplicaContent::None | ReplicaContent::Upload { .. } => WriteFor::Changing,
         },

@@ -1,5 +1,5 @@
 //! Encryption of bodies: AES-256-GCM over segments, with a key of its own for each blob, which is derived from the
-//! cluster's master key or the client's key, and the blob's id (docs/s3/encryption.md).
+//! cluster's master key, the object's or the client's, and the blob's id (docs/s3/encryption.md).
 //! Does not own: which bodies are encrypted (the caller, `EncryptionOptions`).
 //! Invariant: the key of a blob is used for one body only, because no other body ever gets the id. No byte is returned
 //! unless the tag of its segment matched.
@@ -63,6 +63,11 @@ impl DataKey {
     /// Returns the key for bodies that the client encrypts with a key of its own (SSE-C).
     pub fn of_customer(key: &[u8; 32]) -> Self {
         Self(mac(key, b"onggi customer data v1"))
+    }
+
+    /// Returns the key of an object whose random key is sealed under a named one (SSE-KMS).
+    pub(crate) fn of_object(key: &[u8; 32]) -> Self {
+        Self(*key)
     }
 
     /// Returns what is stored to recognize the key. Its mac has nothing in common with the keys of blobs, because their ids

@@ -14,7 +14,7 @@ use crate::id::{BucketId, OwnerKey, UserId};
 use crate::metadata::bucket;
 use crate::metadata::command::Change;
 use crate::metadata::key::BucketSpace;
-use crate::metadata::lifecycle::{self, DAY_MS, ExpireVersions, LifecycleMarkRecord, LifecycleRecord};
+use crate::metadata::lifecycle::{self, ExpireVersions, LifecycleMarkRecord, LifecycleRecord};
 use crate::metadata::object::query::ListVersions;
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
@@ -25,8 +25,8 @@ use crate::metadata::view::MetadataView;
 
 /// Minimum time between two checks while the system group keeps changing.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Time between two checks while there are marks, because a new day may have begun, this node may lead more groups, or
-/// something may have to be tried again.
+/// Longest time between two checks while there are marks, because this node may lead more groups, or something may have
+/// to be tried again.
 const INTERVAL: Duration = Duration::from_secs(60);
 /// Number of versions or uploads in one step, and the pause after it. Together they allow at most 100,000 per second.
 const PAGE: usize = 1_000;
@@ -62,7 +62,7 @@ type Bucket = (UserId, BucketId);
 #[derive(Default)]
 struct Marked {
     buckets: HashMap<Bucket, LifecycleMarkRecord>,
-    /// The mark of the rules and the day for which each bucket was last completed.
+    /// The mark of the rules and the end of the day for which each bucket was last completed.
     done: HashMap<Bucket, (LifecycleMarkRecord, u64)>,
 }
 
@@ -82,6 +82,9 @@ impl LifecycleKeeper {
     pub(crate) async fn run(self) {
         let (mut marked, mut seen) = (Marked::default(), None);
         loop {
+            let next_day_ms =
+                marked.done.values().map(|(_, until_ms)| until_ms.saturating_sub(self.client.now_ms())).min();
+            let interval = next_day_ms.map_or(INTERVAL, Duration::from_millis).min(INTERVAL);
             tokio::select! {
                 biased;
                 applied = self.client.system_beyond(seen) => {
@@ -90,7 +93,7 @@ impl LifecycleKeeper {
                         Err(error) => tracing::debug!(%error, "could not read which buckets have lifecycle rules"),
                     }
                 }
-                () = tokio::time::sleep(INTERVAL), if !marked.buckets.is_empty() => {}
+                () = tokio::time::sleep(interval), if !marked.buckets.is_empty() => {}
             }
             self.follow(&mut marked).await;
             tokio::time::sleep(PAUSE).await;
@@ -99,17 +102,18 @@ impl LifecycleKeeper {
 
     /// Checks the buckets whose owner's group this node leads, once a day and after each change of their rules.
     async fn follow(&self, marked: &mut Marked) {
-        let today = self.client.now_ms() / DAY_MS;
+        let now_ms = self.client.now_ms();
         // Another node may leave a bucket half done, so forget those that this node does not lead.
         let is_ours = |bucket: &Bucket| self.client.leads(bucket.0.owner_key());
-        marked.done.retain(|bucket, _| marked.buckets.contains_key(bucket) && is_ours(bucket));
+        marked.done.retain(|bucket, (mark, until_ms)| {
+            marked.buckets.get(bucket) == Some(mark) && now_ms < *until_ms && is_ours(bucket)
+        });
         for (bucket, mark) in &marked.buckets {
-            let is_done = marked.done.get(bucket) == Some(&(*mark, today));
-            if is_done || !is_ours(bucket) {
+            if marked.done.contains_key(bucket) || !is_ours(bucket) {
                 continue;
             }
             match self.apply_rules(*bucket).await {
-                Ok(()) => _ = marked.done.insert(*bucket, (*mark, today)),
+                Ok(day_ms) => _ = marked.done.insert(*bucket, (*mark, (now_ms / day_ms + 1) * day_ms)),
                 Err(error) => {
                     tracing::warn!(
                         %error,
@@ -122,7 +126,8 @@ impl LifecycleKeeper {
         }
     }
 
-    async fn apply_rules(&self, (user, bucket): Bucket) -> Result<()> {
+    /// Returns the length of their day.
+    async fn apply_rules(&self, (user, bucket): Bucket) -> Result<u64> {
         let owner = user.owner_key();
         let read = move |view: &dyn MetadataView| {
             let stands = bucket::query::bucket_by_id(view, owner, bucket)?.is_some();
@@ -131,7 +136,7 @@ impl LifecycleKeeper {
         let (stands, rules): (bool, LifecycleRecord) = self.client.read(Route::Owner(owner), read).await?;
         if !stands {
             let unmark = Change::System(SystemChange::UnmarkLifecycle { user, bucket });
-            return self.client.commit(unmark).await.map(drop);
+            return self.client.commit(unmark).await.map(|_| rules.day_ms());
         }
         let before = self.status();
         for prefix in rules.version_prefixes() {
@@ -152,7 +157,7 @@ impl LifecycleKeeper {
                 "deleted what expired by lifecycle rules"
             );
         }
-        Ok(())
+        Ok(rules.day_ms())
     }
 
     async fn expire_versions(&self, owner: OwnerKey, bucket: BucketId, prefix: String) -> Result<()> {

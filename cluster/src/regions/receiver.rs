@@ -13,15 +13,17 @@ use md5::{Digest, Md5};
 use onggi_storage_engine::format::Record;
 
 use crate::client::{MetadataClient, Route};
-use crate::data::{ContentStream, DataClient};
+use crate::data::{BlobWriter, ContentStream, DataClient, DataKey};
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::{BucketId, OwnerKey, UploadId, VersionId};
+use crate::id::{BucketId, OwnerKey, UploadId, UserId, VersionId};
+use crate::key_ring::{KeyChoice, KeyRing};
 use crate::metadata::account;
 use crate::metadata::bucket::{self, Versioning};
 use crate::metadata::command::Change;
-use crate::metadata::object::command::{NewContent, VersionSelector};
+use crate::metadata::named_key::SealedKey;
+use crate::metadata::object::command::VersionSelector;
 use crate::metadata::object::lock::ObjectLock;
-use crate::metadata::object::{self, ObjectHeaders};
+use crate::metadata::object::{self, ObjectHeaders, VersionOptions};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::replication::{PutReplica, Replica, ReplicaContent, SetReplicaTags};
@@ -47,13 +49,16 @@ const PIECES_MAX: usize = 10_000;
 pub struct RegionReceiver {
     metadata: MetadataClient,
     data: DataClient,
+    keys: KeyRing,
     mirror: MirrorReceiver,
     drives: DriveReceiver,
 }
 
 /// A bucket here that accepts versions of the other region.
-#[derive(Clone, Copy)]
 struct Place {
+    user: UserId,
+    /// The named key that the bucket has for new objects.
+    key: Option<KeyChoice>,
     owner: OwnerKey,
     bucket: BucketId,
     quota_bytes: Option<u64>,
@@ -77,13 +82,14 @@ impl RegionReceiver {
     pub fn new(
         metadata: MetadataClient,
         data: DataClient,
+        keys: KeyRing,
         secrets: Arc<SecretBox>,
         names: NameRules,
         translate_policy: TranslatePolicy,
     ) -> Self {
         let mirror = MirrorReceiver::new(metadata.clone(), secrets, translate_policy);
         let drives = DriveReceiver::new(metadata.clone(), data.clone(), names);
-        Self { metadata, data, mirror, drives }
+        Self { metadata, data, keys, mirror, drives }
     }
 
     /// `NotFound` and `Conflict`: the target accepts nothing until somebody changes that here.
@@ -136,11 +142,12 @@ impl RegionReceiver {
         if bucket.versioning != Versioning::Enabled {
             return Err(Error::new(ErrorKind::Conflict, format!("bucket {} has no versioning here", target.bucket)));
         }
-        Ok(Place { owner, bucket: bucket.id, quota_bytes: user.quota_bytes })
+        let key = bucket.encryption.named_key().map(KeyChoice::new);
+        Ok(Place { user: user.id, key, owner, bucket: bucket.id, quota_bytes: user.quota_bytes })
     }
 
     async fn put_versions(&self, put: PutVersions) -> Result<VersionsPut> {
-        let place = self.place(&put.target).await?;
+        let place = &self.place(&put.target).await?;
         let written = stream::iter(put.versions).map(|version| self.put_version(place, version));
         Ok(VersionsPut { failures: written.buffered(WRITTEN_AT_ONCE_MAX).try_collect().await? })
     }
@@ -164,7 +171,7 @@ impl RegionReceiver {
     }
 
     /// Returns why this version cannot be accepted, if others can.
-    async fn put_version(&self, place: Place, version: SentVersion) -> Result<Option<String>> {
+    async fn put_version(&self, place: &Place, version: SentVersion) -> Result<Option<String>> {
         let (replica, payload) = match version {
             SentVersion::Whole { replica, payload } => (replica, payload),
             SentVersion::Tags { key, version, tags } => {
@@ -177,19 +184,37 @@ impl RegionReceiver {
             Some(object) if Md5::digest(&payload).as_slice() != object.etag.md5 => {
                 return Ok(Some("the content does not match the ETag".to_owned()));
             }
-            Some(_) => ReplicaContent::New(self.store(place.owner, payload).await?),
+            Some(_) => self.store(place, payload).await?,
         };
         self.commit(place, replica, content).await
     }
 
-    async fn store(&self, owner: OwnerKey, payload: Bytes) -> Result<NewContent> {
-        let mut writer = self.data.replica_writer(owner)?;
+    async fn store(&self, place: &Place, payload: Bytes) -> Result<ReplicaContent> {
+        let (key, sealed_key) = self.new_key(place).await?.unzip();
+        let mut writer = self.writer(place, key)?;
         writer.push(payload).await?;
-        writer.finish().await
+        let content = writer.finish().await?;
+        Ok(match sealed_key {
+            Some(sealed_key) => ReplicaContent::Sealed { content, sealed_key },
+            None => ReplicaContent::New(content),
+        })
+    }
+
+    /// Returns the key for a new version, if the bucket wants it under a named key.
+    async fn new_key(&self, place: &Place) -> Result<Option<(DataKey, SealedKey)>> {
+        let Some(choice) = place.key.clone() else { return Ok(None) };
+        self.keys.generate(place.user, choice).await.map(Some).map_err(|fault| fault.into_error(ErrorKind::Conflict))
+    }
+
+    fn writer(&self, place: &Place, key: Option<DataKey>) -> Result<BlobWriter> {
+        match key {
+            Some(key) => Ok(self.data.blob_writer_with(place.owner, key)),
+            None => self.data.replica_writer(place.owner),
+        }
     }
 
     async fn offer_version(&self, offer: OfferVersion) -> Result<VersionOffered> {
-        let place = self.place(&offer.target).await?;
+        let place = &self.place(&offer.target).await?;
         // This command has no content: if the version exists, its tags may be updated, and if it does not, nothing
         // happens.
         let put = PutReplica {
@@ -206,16 +231,23 @@ impl RegionReceiver {
     }
 
     /// Returns the pieces of a version that have arrived. They are parts of an upload with the version's ID.
-    async fn pieces(&self, place: Place, replica: Replica) -> Result<VersionOffered> {
+    async fn pieces(&self, place: &Place, replica: Replica) -> Result<VersionOffered> {
         let (owner, bucket, upload, key) = (place.owner, place.bucket, upload_of(replica.version), replica.key);
-        let create = OwnerChange::CreateUpload {
-            bucket,
-            upload,
-            key,
-            headers: ObjectHeaders::default(),
-            tags: UploadRecord::arrival_tags(),
-            checksum: None,
-            lock: ObjectLock::NONE,
+        let (headers, tags, lock) = (ObjectHeaders::default(), UploadRecord::arrival_tags(), ObjectLock::NONE);
+        let create = match self.new_key(place).await? {
+            None => OwnerChange::CreateUpload { bucket, upload, key, headers, tags, checksum: None, lock },
+            Some((_, sealed_key)) => OwnerChange::CreateUploadWith {
+                options: VersionOptions { sealed_key: Some(sealed_key), ..VersionOptions::default() },
+                is_encrypted: false,
+                initiator: None,
+                bucket,
+                upload,
+                key,
+                headers,
+                tags,
+                checksum: None,
+                lock,
+            },
         };
         self.decide(place, create).await?;
         let read = move |view: &dyn MetadataView| upload::query::parts(view, owner, bucket, upload, 0, PIECES_MAX);
@@ -225,8 +257,16 @@ impl RegionReceiver {
     }
 
     async fn put_piece(&self, put: PutPiece, mut body: ContentStream) -> Result<PieceStored> {
-        let place = self.place(&put.target).await?;
-        let (mut writer, mut hash) = (self.data.replica_writer(place.owner)?, Md5::new());
+        let place = &self.place(&put.target).await?;
+        let (owner, bucket, key, upload) = (place.owner, place.bucket, put.key.clone(), upload_of(put.version));
+        let read = move |view: &dyn MetadataView| upload::query::upload(view, owner, bucket, &key, upload);
+        let record = self.metadata.read(Route::Owner(owner), read).await?;
+        let sealed_key = record.and_then(|record| record.options.sealed_key);
+        let key = match &sealed_key {
+            Some(sealed) => Some(self.keys.open(sealed).await.map_err(|fault| fault.into_error(ErrorKind::Conflict))?),
+            None => None,
+        };
+        let (mut writer, mut hash) = (self.writer(place, key)?, Md5::new());
         while let Some(bytes) = body.try_next().await? {
             hash.update(&bytes);
             writer.push(bytes).await?;
@@ -237,19 +277,12 @@ impl RegionReceiver {
             return Err(Error::new(ErrorKind::Unavailable, "a piece does not match the source"));
         }
         let part = NewPart { number: put.number, content: writer.finish().await?, md5, checksum: put.checksum };
-        let put = OwnerChange::PutPart {
-            bucket: place.bucket,
-            key: put.key,
-            upload: upload_of(put.version),
-            part,
-            quota_bytes: place.quota_bytes,
-        };
-        self.decide(place, put).await?;
+        self.decide(place, OwnerChange::put_part(sealed_key, bucket, put.key, upload, part, place.quota_bytes)).await?;
         Ok(PieceStored { md5 })
     }
 
     async fn finish_version(&self, finish: FinishVersion) -> Result<()> {
-        let place = self.place(&finish.target).await?;
+        let place = &self.place(&finish.target).await?;
         let upload = upload_of(finish.replica.version);
         let content = ReplicaContent::Upload { upload, parts: finish.pieces };
         match self.commit(place, finish.replica, content).await? {
@@ -258,7 +291,7 @@ impl RegionReceiver {
         }
     }
 
-    async fn commit(&self, place: Place, replica: Replica, content: ReplicaContent) -> Result<Option<String>> {
+    async fn commit(&self, place: &Place, replica: Replica, content: ReplicaContent) -> Result<Option<String>> {
         let put = PutReplica { bucket: place.bucket, replica, content, quota_bytes: place.quota_bytes };
         match self.decide(place, OwnerChange::PutReplica(put)).await? {
             Outcome::ReplicaStands => Ok(None),
@@ -267,7 +300,7 @@ impl RegionReceiver {
         }
     }
 
-    async fn decide(&self, place: Place, change: OwnerChange) -> Result<Outcome> {
+    async fn decide(&self, place: &Place, change: OwnerChange) -> Result<Outcome> {
         let change = Change::Owner { owner: place.owner, change };
         match self.metadata.commit(change).await? {
             Outcome::Refused(refusal) => Err(refused(&refusal)),

@@ -22,6 +22,7 @@ use crate::client::Route;
 use crate::data::ContentStream;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BucketId, OwnerKey, UploadId, UserId};
+use crate::key_ring::KeyRing;
 use crate::metadata::bucket::{self, BucketSetting, Versioning};
 use crate::metadata::command::Change;
 use crate::metadata::object::command::{DeleteObject, NewContent, PutObject, VersionSelector, WriteCondition};
@@ -105,8 +106,12 @@ impl Region {
         self.change(OwnerChange::SetReplication(set)).await;
     }
 
+    fn keys(&self) -> KeyRing {
+        KeyRing::new(self.cluster.metadata(), Arc::new(SecretBox::new(&[7; 32])), None)
+    }
+
     fn begin_to_send(&self, link: Arc<dyn RegionLink>) {
-        let sender = RegionSender::new(self.cluster.metadata(), self.cluster.data(), link);
+        let sender = RegionSender::new(self.cluster.metadata(), self.cluster.data(), self.keys(), link);
         tokio::spawn(sender.run(self.stop.clone()));
     }
 
@@ -269,6 +274,7 @@ impl Wire {
         let receiver = RegionReceiver::new(
             region.cluster.metadata(),
             region.cluster.data(),
+            region.keys(),
             secrets,
             NAME_RULES,
             translate_policy,

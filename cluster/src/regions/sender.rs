@@ -32,6 +32,7 @@ use crate::client::{MetadataClient, Route};
 use crate::data::DataClient;
 use crate::error::Result;
 use crate::id::{BucketId, UserId};
+use crate::key_ring::KeyRing;
 use crate::metadata::replication::DestinationId;
 use crate::metadata::view::MetadataView;
 use crate::regions::link::{RegionLink, RegionPermits};
@@ -52,6 +53,7 @@ const LOOKS_AT_ONCE_MAX: usize = 64;
 pub struct RegionSender {
     metadata: MetadataClient,
     data: DataClient,
+    keys: KeyRing,
     link: Arc<dyn RegionLink>,
     backoff: Backoff,
     settings: BucketSettings,
@@ -68,10 +70,11 @@ type Bucket = (UserId, BucketId);
 type Place = (Bucket, DestinationId);
 
 impl RegionSender {
-    pub fn new(metadata: MetadataClient, data: DataClient, link: Arc<dyn RegionLink>) -> Self {
+    pub fn new(metadata: MetadataClient, data: DataClient, keys: KeyRing, link: Arc<dyn RegionLink>) -> Self {
         Self {
             metadata,
             data,
+            keys,
             link,
             backoff: Backoff::default(),
             settings: BucketSettings::default(),

@@ -3,17 +3,18 @@
 //! (`page`).
 //! Invariant: codes and errors are sent to allowed redirect URIs only, and the password to this node only.
 
-mod page;
+pub mod page;
 
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use http::header::{CACHE_CONTROL, LOCATION};
 use http::{HeaderValue, StatusCode};
+use onggi_cluster::metadata::account::UserRecord;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::files::accounts::Accounts;
 use crate::files::accounts::redirect::RedirectUri;
 use crate::files::accounts::request_body::{self, Form};
+use crate::files::accounts::{Accounts, single_sign_on};
 use crate::files::auth::{AuthError, PeerAddress};
 use crate::services::Secret;
 use crate::services::account_service::{AccountError, Challenge, CodeRequest, SignIn};
@@ -23,7 +24,7 @@ const STATE_BYTES_MAX: usize = 2000;
 
 /// The client's request, validated as far as the redirect depends on it.
 #[derive(Clone, Debug)]
-struct Ask {
+pub struct Ask {
     client: String,
     redirect: Option<RedirectUri>,
     state: Option<String>,
@@ -58,6 +59,8 @@ struct SubmitForm {
     asked: AuthorizeForm,
     username: String,
     password: String,
+    /// If set, the user signs in with the identity provider, and the two fields above may be empty.
+    provider: Option<String>,
 }
 
 /// Show the sign-in page for a client
@@ -75,7 +78,7 @@ pub async fn show(State(accounts): State<Accounts>, request: Request) -> Respons
     let form = Form::parse(request.uri().query().unwrap_or("").as_bytes());
     match Ask::parse(&form, &accounts.redirect_uris) {
         Ok(ask) => match ask.code_request(&form) {
-            Ok(_) => page::sign_in(&ask, None),
+            Ok(_) => page::sign_in(&ask, accounts.single_sign_on.name(), None),
             Err(problem) => ask.refused("invalid_request", problem),
         },
         Err(problem) => page::problem(problem),
@@ -96,7 +99,8 @@ pub async fn submit(State(accounts): State<Accounts>, address: PeerAddress, requ
     if let Err(error) = request_body::refuse_other_sites(request.headers()) {
         return error.into_response();
     }
-    let form = match Form::read(request.into_body()).await {
+    let (head, body) = request.into_parts();
+    let form = match Form::read(body).await {
         Ok(form) => form,
         Err(error) => return error.into_response(),
     };
@@ -108,9 +112,26 @@ pub async fn submit(State(accounts): State<Accounts>, address: PeerAddress, requ
         Ok(code_request) => code_request,
         Err(problem) => return ask.refused("invalid_request", problem),
     };
+    if form.get("provider").is_ok_and(|chosen| chosen.is_some()) {
+        let asked = form_urlencoded::Serializer::new(String::new()).extend_pairs(ask.parameters()).finish();
+        return single_sign_on::begin_for_client(&accounts, &head, &asked).await;
+    }
     match sign_in(&accounts, &ask, &form, code_request, address).await {
         Ok(code) => ask.granted(&code),
-        Err(error) => page::sign_in(&ask, Some(&error)),
+        Err(error) => page::sign_in(&ask, accounts.single_sign_on.name(), Some(&error)),
+    }
+}
+
+/// Answers the request that `submit` has passed on to the identity provider.
+pub async fn grant_vouched(accounts: &Accounts, form: &Form, user: UserRecord, address: PeerAddress) -> Response {
+    let asked = Ask::parse(form, &accounts.redirect_uris).and_then(|ask| Ok((ask.code_request(form)?, ask)));
+    let (code_request, ask) = match asked {
+        Ok(asked) => asked,
+        Err(problem) => return page::problem(problem),
+    };
+    match accounts.service.authorize_vouched(user, &ask.client, address.ip(), code_request).await {
+        Ok(code) => ask.granted(&code),
+        Err(error) => page::failure(&AuthError(error)),
     }
 }
 
@@ -157,6 +178,20 @@ impl Ask {
             challenge,
             access_type: get("token_access_type")?.map(str::to_owned),
         })
+    }
+
+    /// Returns the request as `parse` and `code_request` read it.
+    fn parameters(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        let all = [
+            ("response_type", Some("code")),
+            ("client_id", Some(self.client.as_str())),
+            ("redirect_uri", self.redirect.as_ref().map(|uri| uri.as_str())),
+            ("state", self.state.as_deref()),
+            ("code_challenge", Some(self.challenge.as_str())),
+            ("code_challenge_method", Some("S256")),
+            ("token_access_type", self.access_type.as_deref()),
+        ];
+        all.into_iter().filter_map(|(name, value)| Some((name, value?)))
     }
 
     /// Errors from here on are reported to the client.

@@ -96,7 +96,7 @@ impl Node {
         };
         let cluster = Cluster::start(options, engine).await.unwrap();
         let membership = Membership::new([1; 16], KEY, cluster.metadata(), environment);
-        let services = Services::new(cluster.metadata(), cluster.data(), &KEY.0, membership);
+        let services = Services::new(cluster.metadata(), cluster.data(), &KEY.0, membership, Default::default());
         let presigner = Presigner { public_url: None, scheme: "http", port: 9000, region: String::new() };
         let s3 = S3Api::new(services.clone(), S3Options::default());
         let api = DriveApi::new(services.clone(), s3, presigner, &KEY.0).router();

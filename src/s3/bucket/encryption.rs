@@ -1,9 +1,14 @@
 //! Encryption at rest: the setting of a bucket, and what requests and replies say about an object (docs/s3/encryption.md).
 
+use std::collections::BTreeMap;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use onggi_cluster::metadata::bucket::BucketSetting;
+use onggi_cluster::key_ring::KeyChoice;
+use onggi_cluster::metadata::bucket::{BucketEncryption, BucketSetting, DefaultKey};
+use onggi_cluster::metadata::limits::ENCRYPTION_CONTEXT_BYTES;
+use onggi_cluster::metadata::named_key;
 
 use crate::s3::error::{ErrorCode, Result, S3Error};
 use crate::s3::members::Document;
@@ -12,18 +17,24 @@ use crate::s3::request::Request;
 use crate::s3::request_body::DocumentProof;
 use crate::s3::xml::reader::{malformed, parse};
 use crate::s3::xml::writer::XmlWriter;
-use crate::services::bucket_policy::RequestOrigin;
-use crate::services::customer_key::{CustomerKey, CustomerKeyFault};
+use crate::services::bucket_policy::{Action, RequestOrigin};
+use crate::services::encryption::{CustomerKey, CustomerKeyFault, Encryption};
+use crate::services::policy_service::Guest;
 use crate::services::{Error, Services};
 
 const HEADER: HeaderName = HeaderName::from_static("x-amz-server-side-encryption");
 
+const KEY_ID: HeaderName = HeaderName::from_static("x-amz-server-side-encryption-aws-kms-key-id");
+const CONTEXT: HeaderName = HeaderName::from_static("x-amz-server-side-encryption-context");
+
 const AES256: &str = "AES256";
+const KMS: &str = "aws:kms";
 
 pub const DOCUMENT: Document = &[
     ("ServerSideEncryptionConfiguration", "Rule*", ""),
-    ("Rule", "ApplyServerSideEncryptionByDefault BucketKeyEnabled", "BlockedEncryptionTypes"),
-    ("ApplyServerSideEncryptionByDefault", "SSEAlgorithm", "KMSMasterKeyID"),
+    ("Rule", "ApplyServerSideEncryptionByDefault BucketKeyEnabled BlockedEncryptionTypes", ""),
+    ("ApplyServerSideEncryptionByDefault", "SSEAlgorithm KMSMasterKeyID", ""),
+    ("BlockedEncryptionTypes", "EncryptionType*", ""),
 ];
 
 const CUSTOMER_ALGORITHM: &str = "x-amz-server-side-encryption-customer-algorithm";
@@ -38,23 +49,65 @@ const OF_SOURCE: [&str; 3] = [
     "x-amz-copy-source-server-side-encryption-customer-key-md5",
 ];
 
-/// How a request wants its new object to be encrypted. Other kinds were refused with the headers.
-#[derive(Clone, Debug, Default)]
-pub struct Asked {
-    /// With a key of the cluster.
-    pub is_encrypted: bool,
-    pub customer_key: Option<CustomerKey>,
+/// Returns how a request wants its new object to be encrypted. Other kinds were refused with the headers.
+pub fn asked(headers: &HeaderMap, origin: RequestOrigin) -> Result<Encryption> {
+    let text = |name| headers.get(name).map_or("", |value| value.to_str().unwrap_or("?"));
+    let (kind, key_id, context) = (text(HEADER), text(KEY_ID), text(CONTEXT));
+    if kind != KMS && !(key_id.is_empty() && context.is_empty()) {
+        let message = "Server Side Encryption with AWS KMS managed key requires HTTP header x-amz-server-side-encryption : aws:kms";
+        return Err(S3Error::invalid_argument(message, HEADER.as_str(), kind));
+    }
+    match (kind, customer_key(headers, origin)?) {
+        ("", key) => Ok(key.map_or(Encryption::None, Encryption::Customer)),
+        (_, Some(_)) => {
+            let message = "Server Side Encryption with Customer provided key is incompatible with the encryption method specified";
+            Err(S3Error::invalid_argument(message, HEADER.as_str(), kind))
+        }
+        (KMS, None) => Ok(Encryption::Named(KeyChoice { name: key_name(key_id)?.into(), context: checked(context)? })),
+        (_, None) => Ok(Encryption::Cluster),
+    }
 }
 
-impl Asked {
-    pub fn parse(headers: &HeaderMap, origin: RequestOrigin) -> Result<Self> {
-        let is_encrypted = headers.get(&HEADER).is_some_and(|value| !value.is_empty());
-        let customer_key = customer_key(headers, origin)?;
-        if is_encrypted && customer_key.is_some() {
-            let message = "Server Side Encryption with Customer provided key is incompatible with the encryption method specified";
-            return Err(S3Error::invalid_argument(message, HEADER.as_str(), AES256));
-        }
-        Ok(Self { is_encrypted, customer_key })
+fn key_name(id: &str) -> Result<&str> {
+    let invalid = || S3Error::with_message(ErrorCode::KmsNotFound, format!("Invalid keyId '{id}'"));
+    Some(named_key::name_in(id)).filter(|name| named_key::is_key_name(name)).ok_or_else(invalid)
+}
+
+/// An encryption context is a JSON object of texts, in Base64.
+fn checked(context: &str) -> Result<String> {
+    let is_pairs = |json: Vec<u8>| serde_json::from_slice::<BTreeMap<String, String>>(&json).is_ok();
+    if context.is_empty() || context.len() <= ENCRYPTION_CONTEXT_BYTES && STANDARD.decode(context).is_ok_and(is_pairs) {
+        return Ok(context.to_owned());
+    }
+    let message =
+        format!("The context must be a JSON object of texts, in at most {ENCRYPTION_CONTEXT_BYTES} bytes of Base64.");
+    Err(S3Error::invalid_argument(message, CONTEXT.as_str(), context))
+}
+
+/// Like `asked`, for a request that was admitted.
+pub fn of_new_object(request: &Request) -> Result<Encryption> {
+    let asked = asked(&request.headers, request.origin)?;
+    require_for_new(request.guest.as_ref(), &asked)?;
+    Ok(asked)
+}
+
+/// Checks the permission for the named key that a new object gets, also if that is the bucket's choice.
+pub fn require_for_new(guest: Option<&Guest>, asked: &Encryption) -> Result<()> {
+    let name = match asked {
+        Encryption::None => guest.and_then(|guest| guest.access.default_key.as_deref()),
+        asked => asked.named_key(),
+    };
+    require_key(guest, Action::GenerateDataKey, name)
+}
+
+/// Checks the permission for a named key, if there is one. Without a `guest`, the user needs none.
+pub fn require_key(guest: Option<&Guest>, action: Action, name: Option<&str>) -> Result<()> {
+    match guest.zip(name) {
+        Some((guest, name)) if !guest.may_use_key(action, name) => Err(S3Error::access_denied(match guest.user() {
+            Some(_) => format!("The access key needs kms:{} on {}", action.name(), named_key::arn_of(name)),
+            None => "Objects that are encrypted with aws:kms need a signed request".to_owned(),
+        })),
+        _ => Ok(()),
     }
 }
 
@@ -111,58 +164,99 @@ pub fn of_copy_or_part(error: Error) -> S3Error {
 }
 
 /// Writes how an object is encrypted.
-pub fn write(is_encrypted: bool, customer_key: Option<&CustomerKey>, headers: &mut HeaderMap) {
-    if is_encrypted {
-        headers.insert(HEADER, HeaderValue::from_static(AES256));
-    }
-    if let Some(key) = customer_key {
-        headers.insert(HeaderName::from_static(CUSTOMER_ALGORITHM), HeaderValue::from_static(AES256));
-        reply::insert(headers, HeaderName::from_static(CUSTOMER_KEY_MD5), key.md5.as_str());
+pub fn write(encryption: &Encryption, headers: &mut HeaderMap) {
+    match encryption {
+        Encryption::None => {}
+        Encryption::Cluster => drop(headers.insert(HEADER, HeaderValue::from_static(AES256))),
+        Encryption::Named(key) => {
+            headers.insert(HEADER, HeaderValue::from_static(KMS));
+            reply::insert(headers, KEY_ID, named_key::arn_of(&key.name));
+            if !key.context.is_empty() {
+                reply::insert(headers, CONTEXT, key.context.as_str());
+            }
+        }
+        Encryption::Customer(key) => {
+            headers.insert(HeaderName::from_static(CUSTOMER_ALGORITHM), HeaderValue::from_static(AES256));
+            reply::insert(headers, HeaderName::from_static(CUSTOMER_KEY_MD5), key.md5.as_str());
+        }
     }
 }
 
-fn parse_configuration(document: &[u8]) -> Result<()> {
+fn parse_configuration(document: &[u8]) -> Result<BucketEncryption> {
     let root = parse(document, "ServerSideEncryptionConfiguration")?;
     let [rule] = &root.children[..] else { return Err(malformed()) };
-    let default = rule.children.iter().find(|child| child.name == "ApplyServerSideEncryptionByDefault");
-    // It has a meaning for keys of a key service only.
-    if !matches!(rule.text("BucketKeyEnabled"), None | Some("true" | "false")) {
-        return Err(malformed());
+    let has_bucket_key = rule.text("BucketKeyEnabled").map_or(Ok(false), str::parse).map_err(|_| malformed())?;
+    let blocked = rule.child("BlockedEncryptionTypes");
+    let mut blocks_customer_keys = false;
+    for kind in blocked.iter().flat_map(|blocked| &blocked.children) {
+        match kind.text.trim() {
+            "SSE-C" => blocks_customer_keys = true,
+            "NONE" => {}
+            _ => return Err(malformed()),
+        }
     }
-    match default.and_then(|default| default.text("SSEAlgorithm")) {
-        Some(AES256) => Ok(()),
-        Some("aws:kms" | "aws:kms:dsse") => Err(S3Error::not_implemented("Encryption with keys of a key service")),
-        _ => Err(malformed()),
-    }
+    let default = rule.child("ApplyServerSideEncryptionByDefault");
+    let key_id = default.and_then(|default| default.text("KMSMasterKeyID")).unwrap_or("");
+    let default_key = match default.map(|default| default.text("SSEAlgorithm")) {
+        None if blocked.is_some() => DefaultKey::None,
+        Some(Some(AES256)) if key_id.is_empty() => DefaultKey::Cluster,
+        Some(Some(AES256)) => {
+            let message = "a KMSMasterKeyID is not applicable if the default sse algorithm is not aws:kms";
+            return Err(S3Error::invalid_argument(message, "ApplyServerSideEncryptionByDefault", key_id));
+        }
+        Some(Some(KMS)) => key_name(key_id).map(|_| DefaultKey::Named(key_id.to_owned()))?,
+        Some(Some("aws:kms:dsse")) => return Err(S3Error::not_implemented("Encryption in two layers")),
+        _ => return Err(malformed()),
+    };
+    Ok(BucketEncryption { default_key, has_bucket_key, blocks_customer_keys })
 }
 
-fn configuration() -> String {
+fn configuration(encryption: &BucketEncryption) -> String {
+    let default = match &encryption.default_key {
+        DefaultKey::None => None,
+        DefaultKey::Cluster => Some((AES256, "")),
+        DefaultKey::Named(id) => Some((KMS, id.as_str())),
+    };
     XmlWriter::root("ServerSideEncryptionConfiguration", |xml| {
         xml.nest("Rule", |xml| {
-            xml.nest("ApplyServerSideEncryptionByDefault", |xml| xml.text("SSEAlgorithm", AES256));
-            xml.text("BucketKeyEnabled", "false");
+            if let Some((algorithm, key_id)) = default {
+                xml.nest("ApplyServerSideEncryptionByDefault", |xml| {
+                    xml.text("SSEAlgorithm", algorithm);
+                    xml.text_if("KMSMasterKeyID", Some(key_id).filter(|id| !id.is_empty()));
+                });
+            }
+            xml.number("BucketKeyEnabled", encryption.has_bucket_key);
+            if encryption.blocks_customer_keys {
+                xml.nest("BlockedEncryptionTypes", |xml| xml.text("EncryptionType", "SSE-C"));
+            }
         });
     })
 }
 
 pub async fn get_bucket_encryption(services: &Services, request: Request) -> Result<Reply> {
-    let bucket = services.buckets.get(&request.principal, request.bucket()?).await?;
-    match bucket.is_encrypted || services.objects.encrypts_all() {
-        true => Ok(reply::xml(configuration())),
-        false => Err(ErrorCode::ServerSideEncryptionConfigurationNotFoundError.into()),
+    let mut encryption = services.buckets.get(&request.principal, request.bucket()?).await?.encryption;
+    if encryption.default_key == DefaultKey::None && services.objects.encrypts_all() {
+        encryption.default_key = DefaultKey::Cluster;
+    }
+    match encryption == BucketEncryption::default() {
+        true => Err(ErrorCode::ServerSideEncryptionConfigurationNotFoundError.into()),
+        false => Ok(reply::xml(configuration(&encryption))),
     }
 }
 
 pub async fn put_bucket_encryption(services: &Services, request: Request) -> Result<Reply> {
     let bucket = request.bucket()?.clone();
     let document = request.body.into_document(&request.headers, DocumentProof::IfSent).await?;
-    parse_configuration(&document)?;
-    services.buckets.set_bucket_setting(&request.principal, &bucket, BucketSetting::Encryption(true)).await?;
+    let encryption = parse_configuration(&document)?;
+    if let Some(name) = encryption.named_key() {
+        services.encryption.require_key(request.principal.user, name).await?;
+    }
+    services.buckets.set_bucket_setting(&request.principal, &bucket, BucketSetting::Encryption(encryption)).await?;
     Ok(reply::empty(StatusCode::OK))
 }
 
 pub async fn delete_bucket_encryption(services: &Services, request: Request) -> Result<Reply> {
-    let setting = BucketSetting::Encryption(false);
+    let setting = BucketSetting::Encryption(BucketEncryption::default());
     services.buckets.set_bucket_setting(&request.principal, request.bucket()?, setting).await?;
     Ok(reply::empty(StatusCode::NO_CONTENT))
 }
@@ -178,8 +272,9 @@ mod tests {
         let parse = |over_tls, values: [&str; 3]| {
             let named = OF_OBJECT.iter().zip(values).filter(|(_, value)| !value.is_empty());
             let headers = named.map(|(name, value)| (HeaderName::from_static(name), value.parse().unwrap())).collect();
-            match Asked::parse(&headers, RequestOrigin { over_tls, source: None }) {
-                Ok(asked) => asked.customer_key.map_or("none".to_owned(), |key| key.md5),
+            match asked(&headers, RequestOrigin { over_tls, tls_version: None, source: None }) {
+                Ok(Encryption::Customer(key)) => key.md5,
+                Ok(_) => "none".to_owned(),
                 Err(error) => {
                     assert!(!error.to_xml("", "").contains(&key), "an error repeats the key");
                     error.code.as_str().to_owned()
@@ -199,19 +294,25 @@ mod tests {
 
     #[test]
     fn settings_of_buckets() {
-        assert!(parse_configuration(configuration().as_bytes()).is_ok());
+        for default_key in [DefaultKey::None, DefaultKey::Cluster, DefaultKey::Named("alias/k".to_owned())] {
+            let encryption = BucketEncryption { default_key, has_bucket_key: true, blocks_customer_keys: true };
+            assert_eq!(parse_configuration(configuration(&encryption).as_bytes()).unwrap(), encryption);
+        }
         let rule = |rule: &str| {
             let document =
                 format!("<ServerSideEncryptionConfiguration><Rule>{rule}</Rule></ServerSideEncryptionConfiguration>");
-            parse_configuration(document.as_bytes()).map_err(|error| error.code)
+            parse_configuration(document.as_bytes())
+                .map(|encryption| encryption.default_key)
+                .map_err(|error| error.code)
         };
         let by_default = |algorithm: &str| {
             rule(&format!(
                 "<ApplyServerSideEncryptionByDefault><SSEAlgorithm>{algorithm}</SSEAlgorithm></ApplyServerSideEncryptionByDefault>"
             ))
         };
-        assert_eq!(by_default("AES256"), Ok(()));
-        assert_eq!(by_default("aws:kms"), Err(ErrorCode::NotImplemented));
+        assert_eq!(by_default("AES256"), Ok(DefaultKey::Cluster));
+        assert_eq!(by_default("aws:kms"), Ok(DefaultKey::Named(String::new())));
+        assert_eq!(by_default("aws:kms:dsse"), Err(ErrorCode::NotImplemented));
         assert_eq!(by_default("ROT13"), Err(ErrorCode::MalformedXML));
         assert_eq!(rule("<BucketKeyEnabled>true</BucketKeyEnabled>"), Err(ErrorCode::MalformedXML));
     }

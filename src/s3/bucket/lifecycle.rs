@@ -6,7 +6,7 @@
 
 use http::{HeaderMap, HeaderName, StatusCode};
 use onggi_cluster::metadata::lifecycle::{
-    Expiration, FilterForm, LifecycleFilter, LifecycleRecord, LifecycleRule, NoncurrentExpiration, SmallObjects,
+    Expiration, FilterForm, LifecycleFilter, LifecycleRule, NoncurrentExpiration, SmallObjects,
 };
 use onggi_cluster::metadata::outcome::Refusal;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -288,7 +288,7 @@ pub async fn get_bucket_lifecycle_configuration(services: &Services, request: Re
     let existing = services.lifecycle.rules(&request.principal, request.bucket()?).await?;
     let existing = existing.ok_or(ErrorCode::NoSuchLifecycleConfiguration)?;
     let mut reply = reply::xml(to_xml(&existing.rules));
-    reply::insert(reply.headers_mut(), SMALL_OBJECTS, small_objects_name(existing.small_objects));
+    reply::insert(reply.headers_mut(), SMALL_OBJECTS, small_objects_name(existing.options.small_objects()));
     Ok(reply)
 }
 
@@ -297,8 +297,7 @@ pub async fn put_bucket_lifecycle_configuration(services: &Services, request: Re
     let small_objects = parse_small_objects(request.header(SMALL_OBJECTS.as_str()))?;
     let document = request.body.into_document(&request.headers, DocumentProof::Required).await?;
     let rules = parse_configuration(&document)?;
-    let lifecycle = LifecycleRecord { rules, small_objects };
-    match services.lifecycle.set_rules(&request.principal, &bucket, lifecycle).await {
+    match services.lifecycle.set_rules(&request.principal, &bucket, rules, small_objects).await {
         Err(Error::Refused(Refusal::WrongBucketKind)) => {
             let message =
                 "Drives do not support lifecycle rules, because their trash and revisions have their own retention.";

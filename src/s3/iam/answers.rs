@@ -9,6 +9,7 @@ use crate::s3::iam::calls::{SESSION_SECONDS, Subject};
 use crate::s3::timestamp::iso_8601;
 use crate::s3::xml::writer::XmlWriter;
 use crate::services::identity_service::{KeyEntry, TemporaryCredentials};
+use crate::services::single_sign_on::WebIdentity;
 use crate::services::{Principal, Secret, account_id, iam_arn};
 
 /// An IAM user, group, role or managed policy.
@@ -25,6 +26,7 @@ pub enum Content {
         credentials: TemporaryCredentials,
         arn: String,
         id: String,
+        bearer: Option<WebIdentity>,
     },
     Identity(Principal),
     Owner(Principal),
@@ -93,7 +95,12 @@ impl Content {
                 xml.number("IsTruncated", false);
             }
             Self::Session(credentials) => write_credentials(xml, &credentials),
-            Self::RoleSession { credentials, arn, id } => {
+            Self::RoleSession { credentials, arn, id, bearer } => {
+                if let Some(bearer) = bearer {
+                    xml.text("SubjectFromWebIdentityToken", bearer.claims.subject());
+                    xml.text("Provider", &bearer.issuer);
+                    xml.text("Audience", &bearer.audience);
+                }
                 write_credentials(xml, &credentials);
                 xml.nest("AssumedRoleUser", |xml| {
                     xml.text("AssumedRoleId", &id);

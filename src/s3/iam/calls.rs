@@ -1,7 +1,11 @@
-//! The calls of IAM and STS.
+//! The table of calls, and those of IAM.
 //! Owns: their parameters, and who may make them. Does not own: the records (`services::identity_service`).
 //! Invariant: only keys with all rights of an account change its IAM users, so that no key can make one with more rights than
 //! it has.
+
+mod sessions;
+
+pub use sessions::SESSION_SECONDS;
 
 use http::StatusCode;
 use onggi_cluster::metadata::account::iam::{
@@ -13,10 +17,8 @@ use onggi_cluster::metadata::object::Pairs;
 use crate::s3::iam::answers::{Content, Listed};
 use crate::s3::iam::{Fault, Result};
 use crate::s3::router::Query;
-use crate::services::identity_service::{KeyEntry, NewIamUser, SESSION_KEY_PREFIX, SessionRole, SessionTerms};
-use crate::services::key_limits::KeyLimits;
-use crate::services::trust::Trust;
-use crate::services::{Error, Principal, Services, account_id, iam_arn, parse_account_id};
+use crate::services::identity_service::{KeyEntry, NewIamUser};
+use crate::services::{Principal, Services, parse_account_id};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Service {
@@ -34,10 +36,11 @@ impl Service {
 }
 
 /// Each call with its parameters. One that ends in `.` is a list. All calls of IAM also take the parameters of pages.
-const CALLS: [(&str, Service, &[&str]); 64] = [
+const CALLS: [(&str, Service, &[&str]); 65] = [
     ("GetCallerIdentity", Service::Sts, &[]),
     ("GetSessionToken", Service::Sts, &["DurationSeconds"]),
     ("AssumeRole", Service::Sts, &["RoleArn", "RoleSessionName", "DurationSeconds", "Policy"]),
+    (WITH_TOKEN, Service::Sts, &["RoleArn", "RoleSessionName", "DurationSeconds", "Policy", "WebIdentityToken"]),
     (
         "CreateRole",
         Service::Iam,
@@ -105,6 +108,9 @@ const CALLS: [(&str, Service, &[&str]); 64] = [
     ("GetAccessKeyLastUsed", Service::Iam, &["AccessKeyId"]),
 ];
 
+/// The only call that needs no signature.
+pub const WITH_TOKEN: &str = "AssumeRoleWithWebIdentity";
+
 const PAGES: [&str; 2] = ["Marker", "MaxItems"];
 
 /// Maximum number of users on a page, as in AWS.
@@ -151,14 +157,6 @@ pub struct Call {
     service: Service,
     form: Query,
 }
-
-/// Temporary credentials are valid for an hour, unless the call says less. Those of GetSessionToken can last longer.
-pub const SESSION_SECONDS: u64 = 3600;
-const SESSION_SECONDS_MIN: u64 = 900;
-const SESSION_TOKEN_SECONDS: u64 = 12 * 3600;
-const SESSION_TOKEN_SECONDS_MAX: u64 = 36 * 3600;
-/// Longer ones would not fit into the headers of requests.
-const SESSION_POLICY_BYTES_MAX: usize = 2048;
 
 impl Call {
     pub fn parse(form: Query) -> Result<Self> {
@@ -292,60 +290,6 @@ impl Call {
             kind,
             policies,
         })
-    }
-
-    fn seconds(&self, default: u64, max: u64) -> Result<u64> {
-        match self.form.get("DurationSeconds").map(str::parse) {
-            None => Ok(default),
-            Some(Ok(seconds)) if (SESSION_SECONDS_MIN..=max).contains(&seconds) => Ok(seconds),
-            Some(_) => Err(Fault::invalid(format!("DurationSeconds must be from {SESSION_SECONDS_MIN} to {max}"))),
-        }
-    }
-
-    fn session(&self, services: &Services, caller: &Principal) -> Result<Content> {
-        let seconds = self.seconds(SESSION_TOKEN_SECONDS, SESSION_TOKEN_SECONDS_MAX)?;
-        require_lasting(caller)?;
-        let terms = SessionTerms { seconds, ..SessionTerms::default() };
-        Ok(Content::Session(services.identity.create_session(caller, terms)?))
-    }
-
-    async fn assume_role(&self, services: &Services, caller: &Principal) -> Result<Content> {
-        let (arn, session) = (self.required("RoleArn")?, self.name("RoleSessionName", 64)?.to_owned());
-        let policy = self.form.get("Policy").filter(|policy| !policy.is_empty()).map(str::to_owned);
-        if policy.as_ref().is_some_and(|policy| policy.len() > SESSION_POLICY_BYTES_MAX) {
-            let message = format!("The policy of a session can have {SESSION_POLICY_BYTES_MAX} bytes");
-            return Err(Fault::new(StatusCode::BAD_REQUEST, "PackedPolicyTooLarge", message));
-        }
-        if let Some(policy) = &policy {
-            KeyLimits::of_key(policy).map_err(Error::Policy)?;
-        }
-        let seconds = self.seconds(SESSION_SECONDS, SESSION_SECONDS)?;
-        require_lasting(caller)?;
-        // The same answer for a role that does not exist and for one that does not trust the caller.
-        let denied = || Fault::denied(format!("{} may not assume the role {arn}", caller.arn()));
-        let named = arn.strip_prefix("arn:aws:iam::").and_then(|rest| rest.split_once(":role/"));
-        let (account, name) = named.ok_or_else(|| Fault::invalid("RoleArn is not the ARN of a role"))?;
-        let account = parse_account_id(account).ok_or_else(denied)?;
-        let name = name.rsplit('/').next().unwrap_or(name).to_owned();
-        let role = services.identity.iam_user(account, &format!("{ROLE}{name}")).await.map_err(|_missing| denied())?;
-        let is_named_so = iam_arn(account, "role", &role.path, &name) == arn;
-        let trust = match &role.kind {
-            IamKind::Role { trust } => Trust::parse(trust).ok(),
-            _ => None,
-        };
-        if !is_named_so || !trust.is_some_and(|trust| trust.admits(caller)) {
-            return Err(denied());
-        }
-        let id = format!("{}:{session}", role.id);
-        let arn = format!("arn:aws:sts::{}:assumed-role/{name}/{session}", account_id(account));
-        let terms = SessionTerms {
-            role: Some(SessionRole { account: account.0, name, id: role.id, session }),
-            policy,
-            seconds,
-        };
-        let credentials = services.identity.create_session(caller, terms)?;
-        self.log(caller, &arn);
-        Ok(Content::RoleSession { credentials, arn, id })
     }
 
     async fn read(&self, services: &Services, caller: &Principal) -> Result<Content> {
@@ -529,14 +473,6 @@ impl Call {
     fn log(&self, caller: &Principal, iam_user: &str) {
         let (user, action) = (&caller.name, self.action);
         tracing::info!(target: "onggi::audit", %user, action, iam_user, "IAM changed");
-    }
-}
-
-/// Temporary credentials cannot extend themselves.
-fn require_lasting(caller: &Principal) -> Result<()> {
-    match caller.access_key.starts_with(SESSION_KEY_PREFIX) {
-        true => Err(Fault::denied("Temporary credentials cannot request others")),
-        false => Ok(()),
     }
 }
 

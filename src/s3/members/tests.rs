@@ -20,7 +20,7 @@ fn answer(operation: Operation, name: &str, value: &'static str) -> &'static str
 fn headers_that_ask_for_what_is_not_there() {
     let put = |name, value| answer(Operation::PutObject, name, value);
     assert_eq!(put("x-amz-server-side-encryption", "AES256"), "accepted");
-    assert_eq!(put("x-amz-server-side-encryption", "aws:kms"), "NotImplemented");
+    assert_eq!(put("x-amz-server-side-encryption", "aws:kms:dsse"), "NotImplemented");
     assert_eq!(answer(Operation::UploadPart, "x-amz-acl", "public-read"), "NotImplemented");
     assert_eq!(answer(Operation::DeleteObject, "x-amz-grant-read", "id=1"), "NotImplemented");
     assert_eq!(put("x-amz-storage-class", "GLACIER"), "InvalidStorageClass");

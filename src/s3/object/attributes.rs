@@ -17,6 +17,7 @@ use crate::s3::request::Request;
 use crate::s3::xml::write_checksum;
 use crate::s3::xml::writer::XmlWriter;
 use crate::s3::{etag, timestamp};
+use crate::services::bucket_policy::Action;
 use crate::services::{FoundObject, Services};
 
 /// The attributes in `x-amz-object-attributes`.
@@ -134,6 +135,7 @@ pub async fn get_object_attributes(services: &Services, request: Request) -> Res
     let customer_key = encryption::customer_key(&request.headers, request.origin)?;
     let mut found = services.objects.find(&request.principal, &request.object()?, request.version()?).await?;
     found.unlock(customer_key)?;
+    encryption::require_key(request.guest.as_ref(), Action::Decrypt, found.encryption().named_key())?;
     let parts = if wanted.parts { part_page(services, &request, &found).await? } else { None };
 
     let document = ObjectAttributes {

@@ -22,6 +22,7 @@ use crate::s3::xml::write_checksum;
 use crate::s3::xml::writer::XmlWriter;
 use crate::s3::{etag, guests, headers, keep_alive, object_lock, owner};
 use crate::services::bucket_policy::{Action, AskTarget};
+use crate::services::encryption::Encryption;
 use crate::services::object_service::CopyOptions;
 use crate::services::policy_service::Admission;
 use crate::services::{BucketName, Error, FoundObject, ObjectKey, ObjectTarget, RESOLVE_ATTEMPTS_MAX, Services};
@@ -123,8 +124,7 @@ async fn copy(services: &Services, request: &Request) -> Result<Reply> {
     let changes = options.headers.is_some()
         || options.redirect.is_some()
         || options.checksum.is_some()
-        || options.is_encrypted
-        || options.customer_key.is_some()
+        || options.encryption != Encryption::None
         || request.header("x-amz-storage-class").is_some_and(|class| !class.is_empty());
     for _ in 0..RESOLVE_ATTEMPTS_MAX {
         let source = find_source(services, request, options.tags.is_none()).await?;
@@ -145,7 +145,7 @@ async fn copy(services: &Services, request: &Request) -> Result<Reply> {
                 let written = outcome?;
                 let mut reply = copied(&source, &written.object);
                 lifecycle::write(written.expiry.as_ref(), reply.headers_mut());
-                encryption::write(written.is_encrypted, options.customer_key.as_ref(), reply.headers_mut());
+                encryption::write(&written.encryption, reply.headers_mut());
                 return Ok(reply);
             }
         }
@@ -161,7 +161,6 @@ fn options(request: &Request) -> Result<CopyOptions> {
     };
     let replaces_headers = replaces("x-amz-metadata-directive")?;
     let replaces_tags = replaces("x-amz-tagging-directive")?;
-    let encryption::Asked { is_encrypted, customer_key } = encryption::Asked::parse(&request.headers, request.origin)?;
     Ok(CopyOptions {
         headers: if replaces_headers { Some(headers::object_headers(&request.headers)?) } else { None },
         redirect: headers::redirect_location(&request.headers)?,
@@ -174,8 +173,7 @@ fn options(request: &Request) -> Result<CopyOptions> {
         checksum: requested_algorithm(&request.headers)?,
         lock: object_lock::from_headers(&request.headers)?,
         acl: None,
-        is_encrypted,
-        customer_key,
+        encryption: encryption::of_new_object(request)?,
         storage_class: headers::storage_class(&request.headers),
     })
 }
@@ -185,7 +183,10 @@ fn options(request: &Request) -> Result<CopyOptions> {
 pub(crate) async fn find_source(services: &Services, request: &Request, with_tags: bool) -> Result<FoundObject> {
     let source = CopySource::parse(request.header("x-amz-copy-source").unwrap_or(""))?;
     let target = ObjectTarget { bucket: source.bucket, key: ObjectKey::parse(source.key)? };
-    let Admission { mut principal, guest, .. } = services.policies.admit(request.sender(), &target.bucket).await?;
+    let Admission { mut principal, mut guest, .. } = services.policies.admit(request.sender(), &target.bucket).await?;
+    if let Some(guest) = guest.as_mut().filter(|guest| guest.asks_for_tags()) {
+        guests::add_existing_tags(services, &mut principal, guest, &target, source.version).await?;
+    }
     let (read, read_tags) = match source.version {
         VersionSelector::Latest => (Action::GetObject, Action::GetObjectTagging),
         VersionSelector::Null | VersionSelector::Id(_) => (Action::GetObjectVersion, Action::GetObjectVersionTagging),
@@ -205,6 +206,7 @@ pub(crate) async fn find_source(services: &Services, request: &Request, with_tag
         found => found?,
     };
     found.unlock(customer_key).map_err(|fault| encryption::of_copy_or_part(fault.into()))?;
+    encryption::require_key(guest.as_ref(), Action::Decrypt, found.encryption().named_key())?;
     if with_tags && !found.object.tags.is_empty() {
         guests::require(guest.as_ref(), read_tags, &asked)?;
     }
@@ -268,7 +270,7 @@ async fn copy_part(services: &Services, request: &Request) -> Result<Reply> {
             part => part.map_err(encryption::of_copy_or_part)?,
         };
         let mut reply = reply::xml(part_copied(part.md5, part.modified_ms, part.checksum.as_ref()));
-        encryption::write(part.is_encrypted, key, reply.headers_mut());
+        encryption::write(&part.encryption, reply.headers_mut());
         write_source_version(&mut reply, &source);
         return Ok(reply);
     }

@@ -21,7 +21,7 @@ use crate::s3::xml::writer::XmlWriter;
 use crate::s3::xml::{KeyEncoding, Owner, write_checksum, write_checksum_kind};
 use crate::s3::{conditional, etag, headers, keep_alive, object_lock, owner};
 use crate::services::Services;
-use crate::services::customer_key::CustomerKey;
+use crate::services::encryption::CustomerKey;
 use crate::services::multipart_service::{CompleteOptions, CreateOptions};
 use crate::services::object_service::Written;
 use crate::services::policy_service::Guest;
@@ -165,7 +165,6 @@ const CHECKSUM_TYPE: HeaderName = HeaderName::from_static("x-amz-checksum-type")
 
 pub async fn create_multipart_upload(services: &Services, request: Request) -> Result<Reply> {
     let target = request.object()?;
-    let encryption::Asked { is_encrypted, customer_key } = encryption::Asked::parse(&request.headers, request.origin)?;
     let options = CreateOptions {
         headers: headers::object_headers(&request.headers)?,
         tags: request.tags()?,
@@ -174,8 +173,7 @@ pub async fn create_multipart_upload(services: &Services, request: Request) -> R
         initiator: request.guest.as_ref().filter(|guest| !guest.is_owner()).and_then(Guest::user),
         acl: acl::of_new_object(services, &request.principal, request.guest.as_ref(), &target, &request.headers)
             .await?,
-        is_encrypted,
-        customer_key: customer_key.clone(),
+        encryption: encryption::of_new_object(&request)?,
         storage_class: headers::storage_class(&request.headers),
     };
     let bound = options.checksum;
@@ -184,7 +182,7 @@ pub async fn create_multipart_upload(services: &Services, request: Request) -> R
     let document = initiated(target.bucket.as_str(), target.key.as_str(), &begun.upload.to_string());
     let mut reply = reply::xml(document);
     lifecycle::write_of_upload(begun.expiry.as_ref(), reply.headers_mut());
-    encryption::write(begun.is_encrypted, customer_key.as_ref(), reply.headers_mut());
+    encryption::write(&begun.encryption, reply.headers_mut());
     if let Some((algorithm, kind)) = bound {
         reply::insert(reply.headers_mut(), CHECKSUM_ALGORITHM, checksum::algorithm_name(algorithm));
         reply::insert(reply.headers_mut(), CHECKSUM_TYPE, checksum::type_name(kind));
@@ -203,7 +201,7 @@ pub async fn upload_part(services: &Services, request: Request) -> Result<Reply>
     let mut reply = reply::empty(StatusCode::OK);
     reply::insert(reply.headers_mut(), ETAG, etag::quoted(&ETag { md5: part.md5, parts: None }));
     write_part_checksum(reply.headers_mut(), part.checksum.as_ref());
-    encryption::write(part.is_encrypted, key, reply.headers_mut());
+    encryption::write(&part.encryption, reply.headers_mut());
     Ok(reply)
 }
 
@@ -221,7 +219,7 @@ pub async fn complete_multipart_upload(services: &Services, request: Request) ->
     let (services, principal, bucket_url) = (services.clone(), request.principal, request.bucket_url);
     let work = async move {
         let object = target.target.clone();
-        let Written { object: written, expiry, is_encrypted } =
+        let Written { object: written, expiry, encryption } =
             services.multipart.complete(&principal, target, options).await.map_err(encryption::of_copy_or_part)?;
         let path = KeyEncoding::Url.encode(object.key.as_str());
         let document = Completed {
@@ -234,7 +232,7 @@ pub async fn complete_multipart_upload(services: &Services, request: Request) ->
         let mut reply = reply::xml(document.to_xml());
         write_new_version(reply.headers_mut(), &written);
         lifecycle::write(expiry.as_ref(), reply.headers_mut());
-        encryption::write(is_encrypted, None, reply.headers_mut());
+        encryption::write(&encryption, reply.headers_mut());
         Ok(reply)
     };
     keep_alive::keep_alive(request.id, work).await

@@ -67,7 +67,6 @@ pub async fn post_object(
     let headers = form.to_headers()?;
     members::check_headers(Operation::PutObject, &headers)?;
     let target = ObjectTarget { bucket: request.bucket.clone(), key: ObjectKey::parse(form.key()?)? };
-    let encryption::Asked { is_encrypted, customer_key } = encryption::Asked::parse(&headers, sender.origin)?;
     let mut options = PutOptions {
         headers: object_headers(&headers)?,
         tags: tags(&form)?,
@@ -75,8 +74,7 @@ pub async fn post_object(
         condition: conditional::write_condition(&headers)?,
         acl: None,
         event: EventKind::Post,
-        is_encrypted,
-        customer_key: customer_key.clone(),
+        encryption: encryption::asked(&headers, sender.origin)?,
         storage_class: storage_class(&headers),
     };
     let route = Route {
@@ -88,12 +86,13 @@ pub async fn post_object(
     if !options.tags.is_empty() {
         guests::require(guest.as_ref(), Action::PutObjectTagging, &AskTarget::Object(target.key.clone()))?;
     }
+    encryption::require_for_new(guest.as_ref(), &options.encryption)?;
     options.acl = acl::of_new_object(services, &principal, guest.as_ref(), &target, &headers).await?;
     let body = upload(file, file_bytes, &headers)?;
     let written = services.objects.put(&principal, target.clone(), options, body).await?;
     let mut reply = success(&form, request.bucket_url, &target, &written.object)?;
     lifecycle::write(written.expiry.as_ref(), reply.headers_mut());
-    encryption::write(written.is_encrypted, customer_key.as_ref(), reply.headers_mut());
+    encryption::write(&written.encryption, reply.headers_mut());
     Ok(reply)
 }
 

@@ -16,6 +16,7 @@ use crate::s3::range::{self, ByteRange};
 use crate::s3::reply::{self, Reply, ReplyBody, write_checksum, write_version};
 use crate::s3::request::Request;
 use crate::s3::{etag, headers, object_lock, timestamp};
+use crate::services::bucket_policy::Action;
 use crate::services::policy_service::Guest;
 use crate::services::{Error, FoundObject, RESOLVE_ATTEMPTS_MAX, Services};
 
@@ -49,6 +50,7 @@ pub async fn decide(services: &Services, request: &Request) -> Result<Decided> {
     let customer_key = encryption::customer_key(&request.headers, request.origin)?;
     let mut found = services.objects.find(&request.principal, &request.object()?, request.version()?).await?;
     found.unlock(customer_key)?;
+    encryption::require_key(request.guest.as_ref(), Action::Decrypt, found.encryption().named_key())?;
     match ReadConditions::of_read(&request.headers).decide(&found.object.etag, found.modified_ms) {
         ReadDecision::Proceed => {}
         ReadDecision::NotModified => return Ok(Decided::NotModified(not_modified(&found))),
@@ -126,7 +128,7 @@ impl ObjectRead {
             reply::insert(reply, CONTENT_RANGE, range::content_range(&self.range, object.bytes));
         }
         headers::write_object_headers(&object.headers, reply);
-        encryption::write(self.found.is_encrypted, self.found.customer_key(), reply);
+        encryption::write(&self.found.encryption(), reply);
         headers::write_storage_class(self.found.storage_class, reply);
         headers::override_from_query(&request.query, reply)?;
         if request.guest.as_ref().is_none_or(Guest::is_owner) {

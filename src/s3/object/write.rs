@@ -12,11 +12,11 @@ use crate::s3::request::Request;
 use crate::s3::{conditional, guests, headers, object_lock};
 use crate::services::bucket_policy::{Action, AskTarget};
 use crate::services::object_service::{PutOptions, RenameOptions};
+use crate::services::policy_service::Guest;
 use crate::services::{ObjectKey, Services};
 
 pub async fn put_object(services: &Services, request: Request) -> Result<Reply> {
     let target = request.object()?;
-    let encryption::Asked { is_encrypted, customer_key } = encryption::Asked::parse(&request.headers, request.origin)?;
     let options = PutOptions {
         headers: headers::object_headers(&request.headers)?,
         tags: request.tags()?,
@@ -25,15 +25,14 @@ pub async fn put_object(services: &Services, request: Request) -> Result<Reply> 
         acl: acl::of_new_object(services, &request.principal, request.guest.as_ref(), &target, &request.headers)
             .await?,
         event: EventKind::Put,
-        is_encrypted,
-        customer_key: customer_key.clone(),
+        encryption: encryption::of_new_object(&request)?,
         storage_class: headers::storage_class(&request.headers),
     };
     let body = request.body.into_upload(&request.headers)?;
     let written = services.objects.put(&request.principal, target, options, body).await?;
     let mut reply = reply::written(&written.object);
     lifecycle::write(written.expiry.as_ref(), reply.headers_mut());
-    encryption::write(written.is_encrypted, customer_key.as_ref(), reply.headers_mut());
+    encryption::write(&written.encryption, reply.headers_mut());
     Ok(reply)
 }
 
@@ -50,6 +49,9 @@ pub async fn rename_object(services: &Services, request: Request) -> Result<Repl
     };
     let source = AskTarget::Object(options.source.clone());
     // Under its new name, the object may be readable.
+    if request.guest.as_ref().is_some_and(Guest::asks_for_tags) {
+        return Err(S3Error::access_denied("A policy compares the tags of objects: copy and delete instead"));
+    }
     for action in [Action::RenameObject, Action::GetObject, Action::DeleteObject] {
         guests::require(request.guest.as_ref(), action, &source)?;
     }

@@ -169,7 +169,7 @@ fn a_policy_may_deny_the_owner_all_but_the_policy() {
     assert!(access.restricts_owner() && !with_acl(None).restricts_owner());
     let open = [Action::GetBucketPolicy, Action::PutBucketPolicy, Action::DeleteBucketPolicy];
     // No bucket decides about these.
-    let of_service = [Action::CreateBucket, Action::ListAllMyBuckets];
+    let of_service = [Action::CreateBucket, Action::ListAllMyBuckets, Action::Decrypt, Action::GenerateDataKey];
     for action in Action::ALL.iter().filter(|action| !of_service.contains(action)) {
         assert_eq!(who(&access, *action, None), if open.contains(action) { "owner" } else { "" }, "{action:?}");
     }

@@ -1,4 +1,4 @@
-//! Sign-in with a user name and a password. The result is a grant: tokens for a program, a cookie for a browser, or a
+//! Sign-in with a user name and a password, or by an identity provider. The result is a grant: tokens for a program, a cookie for a browser, or a
 //! code for an OAuth client.
 //! Invariant: everything that is wrong returns the same error, and takes as long as a successful sign-in.
 
@@ -15,7 +15,7 @@ use super::{ACCESS_TOKEN_LIFE, AccountService, CODE_LIFE, CONSOLE_LIFE, REFRESH_
 use crate::services::account_service::exchange::Challenge;
 use crate::services::account_service::{AccountError, Result};
 use crate::services::drive::name::DEVICE;
-use crate::services::{Secret, fresh};
+use crate::services::{KeyPair, Secret, fresh};
 
 #[derive(Clone, Debug)]
 pub struct SignIn {
@@ -44,7 +44,7 @@ pub struct ConsoleSession {
     pub csrf: String,
 }
 
-/// A user whose password was right.
+/// A user whose password was right, or for whom the identity provider has vouched.
 struct VerifiedUser {
     user: UserRecord,
     password: PasswordRecord,
@@ -70,21 +70,58 @@ impl AccountService {
     }
 
     pub async fn open_console(&self, sign_in: SignIn) -> Result<ConsoleSession> {
-        let proven = self.prove(&sign_in).await?;
+        self.open_console_of(self.prove(&sign_in).await?, &sign_in).await
+    }
+
+    /// Like `open_console`, for a user for whom the identity provider has vouched.
+    pub async fn open_vouched_console(
+        &self,
+        user: UserRecord,
+        device: String,
+        address: IpAddr,
+    ) -> Result<ConsoleSession> {
+        let sign_in = SignIn::vouched(&user, device, String::new(), address);
+        self.open_console_of(self.vouched(user).await?, &sign_in).await
+    }
+
+    /// Like `authorize_client`, for a user for whom the identity provider has vouched.
+    pub async fn authorize_vouched(
+        &self,
+        user: UserRecord,
+        client: &str,
+        address: IpAddr,
+        request: CodeRequest,
+    ) -> Result<Secret> {
+        let sign_in = SignIn::vouched(&user, client.to_owned(), client.to_owned(), address);
+        self.code_of(self.vouched(user).await?, &sign_in, request).await
+    }
+
+    /// Grants count under the record of a password, so a user without one gets one that nobody knows.
+    async fn vouched(&self, user: UserRecord) -> Result<VerifiedUser> {
+        self.set_first_password(user.id, KeyPair::generate().secret).await?;
+        let account = self.account(user.id).await?.filter(|account| account.user.enabled);
+        let proven = account.and_then(|account| Some(VerifiedUser { user: account.user, password: account.password? }));
+        proven.ok_or(AccountError::Disabled)
+    }
+
+    async fn open_console_of(&self, proven: VerifiedUser, sign_in: &SignIn) -> Result<ConsoleSession> {
         let cookie = Token::generate(TokenKind::Console, proven.user.id, GrantId(fresh::random()));
         let now_ms = fresh::unix_ms();
         let record = GrantRecord {
             expires_ms: Some(now_ms + ms(CONSOLE_LIFE)),
-            ..proven.grant(&cookie, GrantKind::Console, &sign_in, now_ms)
+            ..proven.grant(&cookie, GrantKind::Console, sign_in, now_ms)
         };
         self.commit(proven.user.id, OwnerChange::CreateGrant { grant: record }).await?;
-        self.audit_sign_in(&sign_in, "console");
+        self.audit_sign_in(sign_in, "console");
         Ok(ConsoleSession { user: proven.user, csrf: cookie.csrf(), cookie: cookie.into_text() })
     }
 
     /// Returns a code for an OAuth client. The user consents by signing in.
     pub async fn authorize_client(&self, sign_in: SignIn, request: CodeRequest) -> Result<Secret> {
-        let proven = self.prove(&sign_in).await?;
+        self.code_of(self.prove(&sign_in).await?, &sign_in, request).await
+    }
+
+    async fn code_of(&self, proven: VerifiedUser, sign_in: &SignIn, request: CodeRequest) -> Result<Secret> {
         let CodeRequest { challenge, redirect_uri, offline, rotates } = request;
         let life = if redirect_uri.is_some() { CODE_LIFE } else { SHOWN_CODE_LIFE };
         let code = Token::generate(TokenKind::Code, proven.user.id, GrantId(fresh::random()));
@@ -92,10 +129,10 @@ impl AccountService {
         let now_ms = fresh::unix_ms();
         let record = GrantRecord {
             expires_ms: Some(now_ms + ms(life)),
-            ..proven.grant(&code, GrantKind::Code(terms), &sign_in, now_ms)
+            ..proven.grant(&code, GrantKind::Code(terms), sign_in, now_ms)
         };
         self.commit(proven.user.id, OwnerChange::CreateGrant { grant: record }).await?;
-        self.audit_sign_in(&sign_in, "authorize client");
+        self.audit_sign_in(sign_in, "authorize client");
         Ok(code.into_text())
     }
 
@@ -148,6 +185,12 @@ impl AccountService {
     fn audit_sign_in(&self, sign_in: &SignIn, action: &'static str) {
         let (user, address, client) = (&sign_in.user, sign_in.address, sign_in.client.escape_debug());
         tracing::info!(target: "onggi::audit", %user, %address, %client, action, "signed in");
+    }
+}
+
+impl SignIn {
+    fn vouched(user: &UserRecord, device: String, client: String, address: IpAddr) -> Self {
+        Self { user: user.name.clone(), password: Secret::new(""), device, client, address }
     }
 }
 

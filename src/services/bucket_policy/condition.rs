@@ -2,13 +2,15 @@
 
 use std::net::IpAddr;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use ipnet::IpNet;
 use onggi_cluster::id::UserId;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use crate::services::bucket_policy::document::PolicyFault;
-use crate::services::bucket_policy::facts::{Key, Kind};
+use crate::services::bucket_policy::facts::{Facts, Key, Kind};
 use crate::services::bucket_policy::pattern::Pattern;
 use crate::services::bucket_policy::{AskTarget, Requester};
 use crate::services::principal::parse_account_id;
@@ -66,13 +68,16 @@ enum Order {
 
 impl Condition {
     pub fn parse(operator: &str, key: &str, values: &[String], has_variables: bool) -> Result<Self, PolicyFault> {
+        Self::on_key(operator, Key::parse(key)?, values, has_variables)
+    }
+
+    fn on_key(operator: &str, key: Key, values: &[String], has_variables: bool) -> Result<Self, PolicyFault> {
         let (quantifier, name) = match operator.split_once(':') {
             Some(("ForAllValues", name)) => (Quantifier::All, name),
             Some(("ForAnyValue", name)) => (Quantifier::Any, name),
             _ => (Quantifier::One, operator),
         };
         let (name, if_exists) = name.strip_suffix("IfExists").map_or((name, false), |name| (name, true));
-        let key = Key::parse(key)?;
         let patterns = || values.iter().map(|value| Pattern::parse(value, has_variables)).collect::<Result<_, _>>();
         let bools = || values.iter().map(|value| parse_bool(value)).collect::<Result<_, _>>();
         let is_text = !matches!(key.kind, Kind::Address);
@@ -84,6 +89,10 @@ impl Condition {
             }
             ("StringEqualsIgnoreCase" | "StringNotEqualsIgnoreCase", _) if is_text => {
                 (Test::Equals { values: patterns()?, ignores_case: true }, name == "StringNotEqualsIgnoreCase")
+            }
+            ("BinaryEquals", _) if is_text => {
+                let values = values.iter().map(|value| parse_binary(value)).collect::<Result<_, _>>()?;
+                (Test::Equals { values, ignores_case: false }, false)
             }
             ("StringLike" | "StringNotLike", _) if is_text => (Test::Like(patterns()?), name == "StringNotLike"),
             ("ArnEquals" | "ArnLike" | "ArnNotEquals" | "ArnNotLike", Kind::Arn) => {
@@ -169,6 +178,26 @@ impl Condition {
     }
 }
 
+/// The conditions of a trust policy on the claims of a token. Their names are in lower case.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ClaimConditions(Vec<Condition>);
+
+impl ClaimConditions {
+    pub fn add(&mut self, operator: &str, claim: &str, values: &[String]) -> Result<(), PolicyFault> {
+        let key = Key { name: format!("claim:{}", claim.to_lowercase()), kind: Kind::Text };
+        self.0.push(Condition::on_key(operator, key, values, false)?);
+        Ok(())
+    }
+
+    /// A claim with several values occurs once for each.
+    pub fn hold(&self, claims: &[(String, String)]) -> bool {
+        let mut facts = Facts::default();
+        claims.iter().for_each(|(claim, value)| facts.add(format!("claim:{}", claim.to_lowercase()), value));
+        let (asker, nothing) = (Requester::of(None), AskTarget::Bucket { prefix: None, delimiter: None });
+        self.0.iter().all(|condition| condition.holds(Requester { facts: &facts, ..asker }, &nothing) == Some(true))
+    }
+}
+
 impl Test {
     /// Returns whether a value of the request fits one of the policy.
     fn fits(&self, value: &str, asker: Requester<'_>, target: &AskTarget) -> bool {
@@ -222,6 +251,12 @@ fn parse_order(name: &str) -> Option<(Order, bool)> {
 
 fn parse_bool(text: &str) -> Result<bool, PolicyFault> {
     text.parse().map_err(|_| PolicyFault::malformed("Invalid Boolean value"))
+}
+
+/// Every key has text, so other bytes would never be equal.
+fn parse_binary(base64: &str) -> Result<Pattern, PolicyFault> {
+    let text = STANDARD.decode(base64).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+    Pattern::parse(&text.ok_or_else(|| PolicyFault::malformed("Invalid Base64 of a text"))?, false)
 }
 
 /// A date is an ISO 8601 date or a number of seconds.
@@ -360,7 +395,7 @@ mod tests {
         for (wanted, over_tls, allowed) in
             [(json!("true"), true, true), (json!(true), false, false), (json!(["false"]), true, false)]
         {
-            let origin = RequestOrigin { over_tls, source: None };
+            let origin = RequestOrigin { over_tls, tls_version: None, source: None };
             assert_eq!(policy(wanted).allows(Requester { origin, ..who(None) }, &ask), allowed);
         }
     }
@@ -387,7 +422,7 @@ mod tests {
             ("2001:db8:ffff::1", true),
             ("2001:db9::1", false),
         ] {
-            let origin = RequestOrigin { over_tls: false, source: Some(source.parse().unwrap()) };
+            let origin = RequestOrigin { over_tls: false, tls_version: None, source: Some(source.parse().unwrap()) };
             let allows = |policy: Policy| policy.allows(Requester { origin, ..who(None) }, &ask);
             assert_eq!(allows(allow("IpAddress", networks())), is_inside, "{source}");
             assert_eq!(allows(allow("NotIpAddress", networks())), !is_inside, "{source}");

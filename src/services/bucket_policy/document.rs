@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use onggi_cluster::metadata::named_key;
 use onggi_storage_engine::format::Level;
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
@@ -132,6 +133,11 @@ fn parse_statement(mut elements: Elements, context: &Context<'_>) -> Result<Stat
             let what = format!("The condition key {} for other actions than s3:PutObject", key.name);
             return Err(PolicyFault::not_enforced(what));
         }
+        // Amazon S3 does not have the key there either, so a Deny would not protect anything.
+        if key.is_of_existing_tags() && actions.iter().any(|action| action.changes_object()) {
+            let what = format!("The condition key {} for writing, renaming or deleting an object", key.name);
+            return Err(PolicyFault::not_enforced(what));
+        }
     }
     Ok(Statement { effect, whom, actions, resources, conditions })
 }
@@ -180,7 +186,13 @@ fn parse_whom(text: &str) -> Option<PolicyPrincipal> {
 /// Parses the bucket itself, or a pattern of its keys. Only the policy of an identity can include other buckets.
 fn parse_resource(arn: &str, context: &Context<'_>) -> Result<Resource> {
     let Some(bucket) = context.bucket else {
-        let name = if arn == "*" { Some(arn) } else { arn.strip_prefix(BUCKET_ARN) };
+        if arn == "*" {
+            return Ok(Resource::Everything);
+        }
+        if arn.starts_with("arn:aws:kms:") {
+            return Ok(Resource::NamedKeys(Pattern::parse(named_key::name_in(arn), false)?));
+        }
+        let name = arn.strip_prefix(BUCKET_ARN);
         let name = name.ok_or_else(|| PolicyFault::malformed(format!("Policy has invalid resource {arn}")))?;
         return Ok(Resource::Named(Pattern::parse(name, context.has_variables)?));
     };
@@ -211,14 +223,18 @@ fn parse_actions(
         let is_of_kind = |resource: &Resource| match resource {
             Resource::Bucket => matches!(action.scope(), Scope::Bucket | Scope::Listing),
             Resource::Objects(_) => action.scope() == Scope::Object,
-            Resource::Named(_) => true,
+            Resource::Named(_) | Resource::NamedKeys(_) | Resource::Everything => true,
         };
         let is_of_some = resources.is_except || resources.items.iter().any(is_of_kind);
-        is_of_some && (is_of_identity || action.scope() != Scope::Service)
+        is_of_some && (is_of_identity || !matches!(action.scope(), Scope::Service | Scope::NamedKey))
     };
     let mut actions = Vec::new();
     for pattern in patterns {
         let named = Action::matching(pattern)?;
+        // The other actions of a key service are often named with these two. No request needs them here.
+        if named.is_empty() && is_of_identity {
+            continue;
+        }
         let is_name = !pattern.contains(['*', '?']);
         if effect == Effect::Allow && !is_of_identity && !is_except && named.iter().all(|action| action.is_reserved()) {
             return Err(PolicyFault::not_enforced(format!("The action {pattern} for others than the owner")));
@@ -304,6 +320,8 @@ pub(crate) enum Scope {
     Listing,
     /// Actions that a bucket cannot decide, because it need not exist yet.
     Service,
+    /// These actions begin with `kms:`.
+    NamedKey,
 }
 
 actions! {
@@ -344,6 +362,9 @@ actions! {
     PutObjectRetention Object level 2, reserved;
     RenameObject Object level 2, reserved;
 
+    Decrypt NamedKey level 2, reserved;
+    GenerateDataKey NamedKey level 2, reserved;
+
     CreateBucket Service level 2, reserved;
     ListAllMyBuckets Service level 2, reserved;
 
@@ -382,16 +403,26 @@ actions! {
 }
 
 impl Action {
+    /// Returns whether the action writes, renames or deletes an object, and not only changes its details.
+    pub fn changes_object(self) -> bool {
+        matches!(self, Self::PutObject | Self::RenameObject | Self::DeleteObject | Self::DeleteObjectVersion)
+    }
+
     /// Returns the actions that match `pattern`. Case is ignored, so that a Deny in lower case is effective.
     pub(crate) fn matching(pattern: &str) -> Result<Vec<Self>, PolicyFault> {
         let folded = pattern.to_ascii_lowercase();
-        let name = match folded.as_str() {
-            "*" => "*",
-            other => other.strip_prefix("s3:").ok_or_else(|| PolicyFault::malformed("Policy has invalid action"))?,
+        let (name, is_of_keys) = match folded.split_once(':') {
+            None if folded == "*" => return Ok(Self::ALL.to_vec()),
+            Some(("s3", name)) => (name, false),
+            Some(("kms", name)) => (name, true),
+            _ => return Err(PolicyFault::malformed("Policy has invalid action")),
         };
-        let is_named = |action: &Self| pattern::matches(name, &action.name().to_ascii_lowercase());
+        let is_named = |action: &Self| {
+            (action.scope() == Scope::NamedKey) == is_of_keys
+                && pattern::matches(name, &action.name().to_ascii_lowercase())
+        };
         let actions: Vec<Self> = Self::ALL.iter().copied().filter(is_named).collect();
-        match actions.is_empty() {
+        match actions.is_empty() && !is_of_keys {
             true => Err(PolicyFault::not_enforced(format!("The action {pattern} in a bucket policy"))),
             false => Ok(actions),
         }

@@ -49,12 +49,14 @@ const KEYS: &[(&str, Kind)] = &[
     ("aws:username", Text),
     ("s3:authtype", Text),
     ("s3:delimiter", Text),
+    ("s3:existingobjecttag/", Text),
     ("s3:max-keys", Number),
     ("s3:prefix", Text),
     ("s3:requestobjecttag/", Text),
     ("s3:requestobjecttagkeys", Text),
     ("s3:signatureage", Number),
     ("s3:signatureversion", Text),
+    ("s3:tlsversion", Number),
     ("s3:versionid", Text),
     ("s3:x-amz-acl", Text),
     ("s3:x-amz-content-sha256", Text),
@@ -114,7 +116,7 @@ impl Key {
     pub fn values<'a>(&self, asker: Requester<'a>, target: &'a AskTarget) -> Vec<Cow<'a, str>> {
         let of_listing = match target {
             AskTarget::Bucket { prefix, delimiter } => (prefix.as_deref(), delimiter.as_deref()),
-            AskTarget::Object(_) => (None, None),
+            AskTarget::Object(_) | AskTarget::NamedKey(_) => (None, None),
         };
         let one = match self.name.as_str() {
             "s3:prefix" => of_listing.0.map(Cow::Borrowed),
@@ -126,6 +128,7 @@ impl Key {
             "aws:principaltype" => Some(Cow::Borrowed(if asker.user.is_some() { "User" } else { "Anonymous" })),
             "aws:principalisawsservice" | "aws:viaawsservice" => Some(Cow::Borrowed("false")),
             "aws:securetransport" => Some(Cow::Borrowed(if asker.origin.over_tls { "true" } else { "false" })),
+            "s3:tlsversion" => asker.origin.tls_version.map(Cow::Borrowed),
             "aws:sourceip" => asker.origin.source.map(|source| Cow::Owned(source.to_string())),
             name => {
                 let values = asker.facts.0.iter().filter(|(key, _)| key == name);
@@ -142,6 +145,10 @@ impl Key {
     /// Returns whether only some uploads have the key, and an operation cannot be decided before its body is read.
     pub fn is_of_new_tags(&self) -> bool {
         self.name.starts_with("s3:requestobjecttag")
+    }
+
+    pub fn is_of_existing_tags(&self) -> bool {
+        self.name.starts_with("s3:existingobjecttag/")
     }
 
     /// Returns whether a fixed value of the key names who is admitted ("The meaning of 'public'", Amazon S3 User Guide).

@@ -52,6 +52,7 @@ fn table(document: &Value, asks: &[PolicyRequest]) -> String {
         let may = |user| if policy.allows(who(user), ask) { "yes" } else { "no" };
         let target = match &ask.target {
             AskTarget::Object(key) => key.as_str().to_owned(),
+            AskTarget::NamedKey(name) => name.clone(),
             AskTarget::Bucket { prefix, delimiter } => format!("{prefix:?} {delimiter:?}"),
         };
         let who = format!("nobody {}, ana {}, ben {}", may(None), may(Some(ANA)), may(Some(BEN)));
@@ -314,9 +315,9 @@ fn what_is_not_enforced_is_refused() {
         json!({"Resource": "arn:aws:s3:::jars/${aws:username"}),
         json!({"Resource": "arn:aws:s3:::jars/${aws:username, none}"}),
         condition("StringEquals", "aws:userid", "a"),
-        condition("StringEquals", "s3:ExistingObjectTag/a", "b"),
+        json!({"Action": "s3:DeleteObject", "Condition": {"StringEquals": {"s3:ExistingObjectTag/a": "b"}}}),
         condition("StringEquals", "s3:RequestObjectTag/a", "b"),
-        condition("BinaryEquals", "aws:username", "YQ=="),
+        condition("BinaryEquals", "aws:username", "no Base64"),
         condition("NullIfExists", "aws:username", "true"),
         condition("Null", "aws:username", "perhaps"),
         condition("NumericEquals", "aws:username", "1"),
@@ -473,6 +474,7 @@ fn allows_by_the_book(document: &Value, user: Option<UserId>, ask: &PolicyReques
     let (resource, prefix) = match &ask.target {
         AskTarget::Object(key) => (format!("arn:aws:s3:::jars/{}", key.as_str()), None),
         AskTarget::Bucket { prefix, .. } => ("arn:aws:s3:::jars".to_owned(), prefix.clone()),
+        AskTarget::NamedKey(name) => (format!("arn:aws:kms:::key/{name}"), None),
     };
     let mut effects = Vec::new();
     for statement in document["Statement"].as_array().unwrap() {

@@ -143,7 +143,7 @@ impl KeyTerms {
 }
 
 /// For a key whose only limit is its end.
-const ALL_RIGHTS: &str = r#"{"Statement":[{"Effect":"Allow","Action":"s3:*","Resource":"*"}]}"#;
+const ALL_RIGHTS: &str = r#"{"Statement":[{"Effect":"Allow","Action":"*","Resource":"*"}]}"#;
 
 impl IdentityService {
     /// Creates an access key that may do what the policy allows. Its secret cannot be shown again.

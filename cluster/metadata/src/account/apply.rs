@@ -2,7 +2,7 @@
 
 use crate::account::{
     AccessKeyRecord, ClusterRecord, GrantKind, GrantRecord, PasswordRecord, RenewGrant, ReplacedToken, SetPassword,
-    TouchGrant, UserRecord, iam, query,
+    TouchGrant, UserRecord, iam, person, query,
 };
 use crate::apply::{Decision, Draft};
 use crate::id::{GrantId, OwnerKey, UserId};
@@ -56,6 +56,9 @@ pub(crate) fn update_user(
     if user == UserId::ROOT && enabled == Some(false) {
         return Err(Refusal::RootUser.into());
     }
+    if enabled.is_some() {
+        person::overrule(draft, user)?;
+    }
     record.enabled = enabled.unwrap_or(record.enabled);
     record.quota_bytes = quota_bytes.unwrap_or(record.quota_bytes);
     draft.put(SystemSpace.user(user), &record);
@@ -74,6 +77,7 @@ pub(crate) fn delete_user(draft: &mut Draft<'_>, user: UserId) -> Decision<Outco
         remove_key(draft, &key);
     }
     iam::delete_account(draft, user)?;
+    person::delete(draft, user)?;
     draft.delete(SystemSpace.password(user));
     draft.delete(SystemSpace.user_home(user));
     draft.delete(SystemSpace.user(user));

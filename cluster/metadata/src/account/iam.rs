@@ -351,23 +351,29 @@ pub fn iam_user(view: &dyn MetadataView, account: UserId, name: &str) -> Result<
 /// managed ones that are attached to it or them.
 pub fn iam_identity(view: &dyn MetadataView, account: UserId, name: &str) -> Result<Option<IamUserRecord>> {
     let Some(mut identity) = iam_user(view, account, name)? else { return Ok(None) };
-    let mut links = identity.links.clone();
+    identity.policies.extend(linked_policies(view, account, identity.links.clone())?);
+    Ok(Some(identity))
+}
+
+/// Returns the policies of groups and the managed policies that have these stored names.
+pub fn linked_policies(view: &dyn MetadataView, account: UserId, mut links: Vec<String>) -> Result<Vec<IamPolicy>> {
+    let mut policies = Vec::new();
     // A group belongs to no other group, and a managed policy has no links.
     while let Some(link) = links.pop() {
         if let Some(document) = link.strip_prefix(BUILT_IN_POLICY).and_then(built_in_policy) {
-            identity.policies.push(IamPolicy { name: link, document: document.to_owned() });
+            policies.push(IamPolicy { name: link, document: document.to_owned() });
             continue;
         }
         let Some(linked) = iam_user(view, account, &link)? else { continue };
         match &linked.kind {
-            IamKind::ManagedPolicy { version } => identity.policies.extend(linked.policy(version).cloned()),
+            IamKind::ManagedPolicy { version } => policies.extend(linked.policy(version).cloned()),
             _ => {
-                identity.policies.extend(linked.policies);
+                policies.extend(linked.policies);
                 links.extend(linked.links);
             }
         }
     }
-    Ok(Some(identity))
+    Ok(policies)
 }
 
 /// The IAM users, groups, roles and managed policies of an account, by stored name.

@@ -4,8 +4,8 @@ use super::{OWNER, REQUEST, Sample, pairs, samples_of, version_id};
 use crate::command::{Change, Command};
 use crate::id::{BucketId, UserId};
 use crate::lifecycle::{
-    Expiration, ExpireVersions, FilterForm, LifecycleFilter, LifecycleMarkRecord, LifecycleRecord, LifecycleRule,
-    NoncurrentExpiration, SetLifecycle, SmallObjects,
+    Expiration, ExpireVersions, FilterForm, LifecycleFilter, LifecycleMarkRecord, LifecycleOptions, LifecycleRecord,
+    LifecycleRule, NoncurrentExpiration, SetLifecycle, SmallObjects,
 };
 use crate::owner_change::OwnerChange;
 use crate::system_change::SystemChange;
@@ -13,8 +13,10 @@ use crate::system_change::SystemChange;
 const TIME_MS: u64 = 1_790_000_000_000;
 
 pub(super) fn samples() -> Vec<Sample> {
-    let bare =
-        LifecycleRecord { rules: vec![rule(FilterForm::OfRule, None)], small_objects: SmallObjects::VaryByClass };
+    let bare = LifecycleRecord {
+        rules: vec![rule(FilterForm::OfRule, None)],
+        options: LifecycleOptions::Usual { small_objects: SmallObjects::VaryByClass },
+    };
     let records = vec![
         Sample::of("lifecycle", &lifecycle()),
         Sample::of("lifecycle: first form", &bare),
@@ -43,7 +45,10 @@ fn lifecycle() -> LifecycleRecord {
     let expirations = [Expiration::Days(300), Expiration::Date(TIME_MS), Expiration::DeleteMarkers(true)];
     let forms = [FilterForm::Filter, FilterForm::And, FilterForm::Filter];
     let rules = forms.into_iter().zip(expirations).map(|(form, expiration)| rule(form, Some(expiration)));
-    LifecycleRecord { rules: rules.collect(), small_objects: SmallObjects::StayInEveryClass }
+    LifecycleRecord {
+        rules: rules.collect(),
+        options: LifecycleOptions::Usual { small_objects: SmallObjects::StayInEveryClass },
+    }
 }
 
 fn rule(form: FilterForm, expiration: Option<Expiration>) -> LifecycleRule {

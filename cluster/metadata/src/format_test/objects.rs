@@ -62,5 +62,5 @@ fn an_upload_names_who_began_it_from_the_second_level_on() {
     assert_eq!(UploadRecord::from_bytes(&bytes).unwrap(), begun);
     assert_eq!(UploadRecord::from_bytes(&begun.to_bytes()).unwrap(), upload());
     let end: String = bytes[bytes.len() - 5..].iter().map(|byte| format!("{byte:02x}")).collect();
-    expect!["0200000000"].assert_eq(&end);
+    expect!["0000000000"].assert_eq(&end);
 }

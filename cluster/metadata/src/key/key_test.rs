@@ -156,6 +156,9 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         (SystemSpace.user_home(UserId(2)), Key::System(SystemKey::UserHome(UserId(2)))),
         (SystemSpace.split(GroupId(7)), Key::System(SystemKey::Split(GroupId(7)))),
         (SystemSpace.password(UserId(2)), Key::System(SystemKey::Password(UserId(2)))),
+        (SystemSpace.named_key("k"), Key::System(SystemKey::NamedKey { name: text("k") })),
+        (SystemSpace.person(UserId(2)), Key::System(SystemKey::Person(UserId(2)))),
+        (SystemSpace.subject("s"), Key::System(SystemKey::Subject { subject: text("s") })),
         (SystemSpace.levels(), Key::System(SystemKey::Levels)),
     ]
 }

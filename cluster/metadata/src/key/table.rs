@@ -302,5 +302,11 @@ keys! {
         0x21 iam_user = IamUser { account: UserId, name: String },
             /// The IAM users of an account.
             iam_users(account: UserId);
+        /// `NamedKeyRecord`
+        0x22 named_key = NamedKey { name: String }, named_keys();
+        /// `PersonRecord`
+        0x23 person = Person(UserId), persons();
+        /// `UserId` of the person whom an identity provider knows under this name.
+        0x24 subject = Subject { subject: String };
     }
 }

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use crate::id::VersionId;
 use crate::lifecycle::{
     DAY_MS, Expiration, FilterForm, LifecycleFilter, LifecycleRecord, LifecycleRule, NoncurrentExpiration,
-    ObjectTraits, Place, SmallObjects, midnight_after,
+    ObjectTraits, Place, midnight_after,
 };
 use crate::object::lock::ObjectLock;
 use crate::object::{Content, ETag, ObjectHeaders, ObjectRecord, Pairs, VersionKind, VersionOptions, VersionRecord};
@@ -25,7 +25,7 @@ fn rule(id: &str) -> LifecycleRule {
 }
 
 fn rules(rules: Vec<LifecycleRule>) -> LifecycleRecord {
-    LifecycleRecord { rules, small_objects: SmallObjects::default() }
+    LifecycleRecord { rules, ..LifecycleRecord::default() }
 }
 
 fn days_after_midnight(at_ms: u64) -> u64 {
@@ -99,7 +99,10 @@ fn a_filter_wants_all_that_it_names() {
 fn the_newest_noncurrent_versions_are_kept() {
     let noncurrent = NoncurrentExpiration { days: 1, kept: Some(2) };
     let rule = LifecycleRule { noncurrent: Some(noncurrent), ..rule("r") };
-    assert_eq!([0, 1, 2, 3].map(|newer| rule.noncurrent_ends(WRITTEN_MS, newer).is_some()), [false, false, true, true]);
+    assert_eq!(
+        [0, 1, 2, 3].map(|newer| rule.noncurrent_ends(WRITTEN_MS, newer, DAY_MS).is_some()),
+        [false, false, true, true]
+    );
 }
 
 #[test]
@@ -151,7 +154,7 @@ fn a_rule() -> impl Strategy<Value = LifecycleRule> {
 proptest! {
     #[test]
     fn nothing_ends_before_its_days_or_a_day_later(from_ms in 0..u64::MAX / 4, days in 1u32..40_000) {
-        let (end, full) = (midnight_after(from_ms, days), u64::from(days) * DAY_MS);
+        let (end, full) = (midnight_after(from_ms, days, DAY_MS), u64::from(days) * DAY_MS);
         prop_assert!(end > from_ms + full && end <= from_ms + full + DAY_MS);
         prop_assert_eq!(end % DAY_MS, 0);
     }

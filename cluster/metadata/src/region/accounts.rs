@@ -114,7 +114,8 @@ pub(crate) fn mirror_user(draft: &mut Draft<'_>, change: &MirrorUser) -> Decisio
     };
     let (keys, keys_taken) = before.map(|before| (before.keys, before.keys_taken)).unwrap_or_default();
     let after = if is_news {
-        account::apply::update_user(draft, user, Some(told.enabled), Some(told.quota_bytes))?;
+        let stays_out = told.enabled && account::person::is_out(draft, user)?;
+        account::apply::update_user(draft, user, (!stays_out).then_some(told.enabled), Some(told.quota_bytes))?;
         set_password(draft, user, told)?;
         let is_gone = |key: &&String| told.keys.iter().all(|told| told.access_key != **key);
         for key in keys.iter().filter(is_gone) {

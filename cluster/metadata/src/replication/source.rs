@@ -2,6 +2,7 @@
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BucketId, OwnerKey, VersionId};
+use crate::named_key::SealedKey;
 use crate::object::command::VersionSelector;
 use crate::object::{self, Content, VersionKind};
 use crate::replication::{OutboxRecord, Replica, ReplicaObject, ReplicaTags};
@@ -25,6 +26,8 @@ pub struct SourceVersion {
     pub content: Content,
     /// Parts of a completed multipart upload, in order.
     pub parts: Vec<PartRecord>,
+    /// Set if the content is encrypted under a named key.
+    pub sealed_key: Option<SealedKey>,
 }
 
 impl Source {
@@ -63,7 +66,8 @@ impl Source {
             tags_clock: version.replication.tags_clock,
             object,
         };
-        Ok(Some(Self::Version(SourceVersion { replica, parts: parts(view, owner, &content)?, content })))
+        let (parts, sealed_key) = (parts(view, owner, &content)?, version.options.sealed_key);
+        Ok(Some(Self::Version(SourceVersion { replica, content, parts, sealed_key })))
     }
 }
 

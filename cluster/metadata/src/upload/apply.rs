@@ -6,6 +6,7 @@ use crate::bucket::draft::{BucketDraft, signed};
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey, UploadId, UserId};
 use crate::key::TreeSpace;
+use crate::named_key::SealedKey;
 use crate::object::lock::ObjectLock;
 use crate::object::{self, ChecksumAlgorithm, ChecksumType, ObjectHeaders, Pairs, VersionOptions};
 use crate::outcome::{Outcome, Refusal};
@@ -88,10 +89,15 @@ pub(crate) fn put_part(
     bucket: BucketId,
     at: At<'_>,
     new: &NewPart,
+    sealed_key: Option<&SealedKey>,
     quota_bytes: Option<u64>,
 ) -> Decision<Outcome> {
     let mut bucket = BucketDraft::open(draft, owner, bucket)?;
     let upload = standing(&bucket, at)?;
+    // The upload of a replica may have been begun again, with the same id and another key, while the part arrived.
+    if upload.options.sealed_key.as_ref() != sealed_key {
+        return Err(Refusal::NoSuchUpload.into());
+    }
     if let Some((bound, _)) = upload.checksum {
         // Completion relies on every part having the checksum from which the object's is computed.
         let is_bound_one = new.checksum.as_ref().is_some_and(|given| given.algorithm == bound);

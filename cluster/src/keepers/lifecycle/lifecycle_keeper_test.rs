@@ -5,7 +5,7 @@ use crate::id::{RequestId, UploadId};
 use crate::keepers::lifecycle::*;
 use crate::metadata::bucket::{self, Counters};
 use crate::metadata::command::Command;
-use crate::metadata::lifecycle::{self, Expiration, LifecycleFilter, LifecycleRule, SetLifecycle};
+use crate::metadata::lifecycle::{self, DAY_MS, Expiration, LifecycleFilter, LifecycleRule, SetLifecycle};
 use crate::metadata::object::command::{DeleteObject, VersionSelector, WriteCondition};
 use crate::metadata::object::lock::ObjectLock;
 use crate::metadata::object::{ObjectHeaders, Pairs, VersionOptions};

@@ -16,6 +16,7 @@ use crate::Cluster;
 use crate::client::Route;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{ClusterId, UserId};
+use crate::key_ring::KeyRing;
 use crate::metadata::account::{self, AccessKeyRecord, UserRecord};
 use crate::metadata::bucket;
 use crate::metadata::command::Change;
@@ -154,7 +155,8 @@ struct Wire {
 impl Wire {
     fn to(region: &Region, from: &str, is_faulty: bool) -> Arc<Self> {
         let (metadata, data) = (region.cluster.metadata(), region.cluster.data());
-        let receiver = RegionReceiver::new(metadata, data, region.secrets(), NAME_RULES, translate_policy);
+        let keys = KeyRing::new(metadata.clone(), region.secrets(), None);
+        let receiver = RegionReceiver::new(metadata, data, keys, region.secrets(), NAME_RULES, translate_policy);
         let (calls, is_old, wish) = Default::default();
         Arc::new(Self { receiver, from: from.to_owned(), calls, is_faulty, is_old, wish })
     }

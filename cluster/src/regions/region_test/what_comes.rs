@@ -17,6 +17,7 @@ fn receiver(region: &Region) -> RegionReceiver {
     RegionReceiver::new(
         region.cluster.metadata(),
         region.cluster.data(),
+        region.keys(),
         Arc::new(SecretBox::new(&[7; 32])),
         NAME_RULES,
         translate_policy,

@@ -14,6 +14,7 @@ use onggi_storage_engine::format::Record;
 use tokio::time::Instant;
 
 use crate::client::Route;
+use crate::data::ContentStream;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BucketId, OwnerKey};
 use crate::metadata::bucket;
@@ -208,12 +209,21 @@ impl Delivery<'_> {
             Source::Version(source) => source,
         };
         let bytes = source.bytes();
-        let pieces: Vec<Bytes> = self.sender.data.read(&source.content, bytes, 0..bytes).try_collect().await?;
+        let pieces: Vec<Bytes> = self.read(&source, &source.content, bytes, 0..bytes).await.try_collect().await?;
         let payload = match <[Bytes; 1]>::try_from(pieces) {
             Ok([only]) => only,
             Err(pieces) => pieces.concat().into(),
         };
         Ok(SentVersion::Whole { replica: source.replica, payload })
+    }
+
+    /// Reads a range of the version's content, or of a part of it. Without its named key, it counts as lost.
+    async fn read(&self, source: &SourceVersion, content: &Content, bytes: u64, range: Range<u64>) -> ContentStream {
+        let Some(sealed_key) = &source.sealed_key else { return self.sender.data.read(content, bytes, range) };
+        match self.sender.keys.open(sealed_key).await {
+            Ok(key) => self.sender.data.read_with(Some(&key), content, bytes, range),
+            Err(fault) => Box::pin(futures::stream::iter([Err(fault.into_error(ErrorKind::NotFound))])),
+        }
     }
 }
 
@@ -346,7 +356,8 @@ impl<'a> LargeTransfer<'a> {
         // The semaphore is never closed.
         let _permit = permits.pieces.acquire().await;
         let lost = self.lost.clone();
-        let pieces = sender.data.read(&piece.content, piece.content_bytes, piece.range).inspect_err(move |error| {
+        let pieces = self.delivery.read(&self.source, &piece.content, piece.content_bytes, piece.range).await;
+        let pieces = pieces.inspect_err(move |error| {
             if is_lost(error) {
                 lost.get_or_init(|| error.to_string());
             }

@@ -24,8 +24,8 @@ p.problem{color:#b3261e;font-weight:600}
 @media(prefers-color-scheme:dark){p.problem{color:#ff9a90}}
 a{color:LinkText}";
 
-/// The sign-in form. `error`: why the last attempt failed.
-pub fn sign_in(ask: &Ask, error: Option<&AuthError>) -> Response {
+/// The sign-in form. `provider`: the name of the identity provider. `error`: why the last attempt failed.
+pub fn sign_in(ask: &Ask, provider: Option<&str>, error: Option<&AuthError>) -> Response {
     let mut main =
         format!("<h1>Sign in to Onggi</h1><p><b>{}</b> asks for access to your files.", escaped(&ask.client));
     if let Some(redirect) = &ask.redirect {
@@ -37,28 +37,23 @@ pub fn sign_in(ask: &Ask, error: Option<&AuthError>) -> Response {
         let _ = write!(main, "<p class=\"problem\" role=\"alert\">{}</p>", escaped(&sentence(&error.message())));
     }
     main.push_str("<form method=\"post\" action=\"/oauth2/authorize\">");
-    let redirect = ask.redirect.as_ref().map(|uri| uri.as_str());
-    let hidden = [
-        ("response_type", Some("code")),
-        ("client_id", Some(ask.client.as_str())),
-        ("redirect_uri", redirect),
-        ("state", ask.state.as_deref()),
-        ("code_challenge", Some(ask.challenge.as_str())),
-        ("code_challenge_method", Some("S256")),
-        ("token_access_type", ask.access_type.as_deref()),
-    ];
-    for (name, value) in hidden {
-        if let Some(value) = value {
-            let _ = write!(main, "<input type=\"hidden\" name=\"{name}\" value=\"{}\">", escaped(value));
-        }
+    for (name, value) in ask.parameters() {
+        let _ = write!(main, "<input type=\"hidden\" name=\"{name}\" value=\"{}\">", escaped(value));
     }
     main.push_str(
         "<label for=\"username\">User name</label>\
          <input id=\"username\" name=\"username\" autocomplete=\"username\" autocapitalize=\"none\" spellcheck=\"false\" required autofocus>\
          <label for=\"password\">Password</label>\
          <input id=\"password\" name=\"password\" type=\"password\" autocomplete=\"current-password\" required>\
-         <button>Sign in and allow</button></form>",
+         <button>Sign in and allow</button>",
     );
+    if let Some(provider) = provider.map(escaped) {
+        let _ = write!(
+            main,
+            "<button name=\"provider\" value=\"1\" formnovalidate>Sign in with {provider} and allow</button>"
+        );
+    }
+    main.push_str("</form>");
     if let Some(cancel) = ask.cancel() {
         let _ = write!(main, "<p><a href=\"{}\">Cancel</a></p>", escaped(&cancel));
     }
@@ -82,9 +77,25 @@ pub fn code(client: &str, code: &Secret) -> Response {
 }
 
 pub fn problem(problem: &str) -> Response {
-    let main =
-        format!("<h1>Cannot sign in</h1><p class=\"problem\" role=\"alert\">{}</p>", escaped(&sentence(problem)));
-    page(StatusCode::BAD_REQUEST, "'none'", &main)
+    cannot_sign_in(StatusCode::BAD_REQUEST, problem)
+}
+
+pub fn failure(error: &AuthError) -> Response {
+    error.log();
+    cannot_sign_in(error.answer().0, &error.message())
+}
+
+pub fn cannot_sign_in(status: StatusCode, problem: &str) -> Response {
+    let problem = escaped(&sentence(problem));
+    let main = format!(
+        "<h1>Cannot sign in</h1><p class=\"problem\" role=\"alert\">{problem}</p><p><a href=\"/\">Back to Onggi</a></p>"
+    );
+    page(status, "'none'", &main)
+}
+
+/// For a browser that does not go on to the identity provider by itself.
+pub fn going_on(url: &str) -> Response {
+    page(StatusCode::OK, "'none'", &format!("<p><a href=\"{}\">Continue to sign in</a></p>", escaped(url)))
 }
 
 fn page(status: StatusCode, form_action: &str, main: &str) -> Response {

@@ -9,6 +9,7 @@ use crate::bucket::Versioning;
 use crate::bucket::draft::BucketDraft;
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey, UploadId};
+use crate::named_key::SealedKey;
 use crate::object::command::VersionSelector;
 use crate::object::lock::ObjectLock;
 use crate::object::{self, Content, ObjectRecord, VersionKind, VersionOptions, VersionRecord};
@@ -45,10 +46,10 @@ pub fn put_replica(draft: &mut Draft<'_>, owner: OwnerKey, put: &PutReplica) -> 
         bucket.close(None)?;
         return Ok(Outcome::ReplicaStands);
     }
-    let kind = match &replica.object {
-        None => VersionKind::DeleteMarker,
+    let (kind, sealed_key) = match &replica.object {
+        None => (VersionKind::DeleteMarker, None),
         Some(object) => match content(&mut bucket, put, object)? {
-            Some(content) => VersionKind::Object(with_content(object, content)),
+            Some((content, sealed_key)) => (VersionKind::Object(with_content(object, content)), sealed_key),
             None => return Ok(Outcome::ReplicaWanted),
         },
     };
@@ -65,7 +66,7 @@ pub fn put_replica(draft: &mut Draft<'_>, owner: OwnerKey, put: &PutReplica) -> 
         replication: Replication { state, tags_clock: replica.tags_clock },
         lock,
         // Access control lists are not replicated: the users of another region have other numbers there.
-        options: VersionOptions::default(),
+        options: VersionOptions { sealed_key, ..VersionOptions::default() },
     };
     if let Some(Absence::TagsFirst(tags)) = absence {
         record.take_later_tags(&tags);
@@ -103,32 +104,38 @@ fn abandon(bucket: &mut BucketDraft<'_, '_>, put: &PutReplica) -> Result<()> {
     Ok(())
 }
 
+/// Bytes, and their key if it is under a named one.
+type Stored = (Content, Option<SealedKey>);
+
 /// The content of the replica, with its reference. `None`: the bytes were not sent.
-fn content(bucket: &mut BucketDraft<'_, '_>, put: &PutReplica, object: &ReplicaObject) -> Decision<Option<Content>> {
+fn content(bucket: &mut BucketDraft<'_, '_>, put: &PutReplica, object: &ReplicaObject) -> Decision<Option<Stored>> {
     let owner = bucket.space.owner;
-    match &put.content {
-        ReplicaContent::None if object.bytes == 0 => Ok(Some(Content::Empty)),
-        ReplicaContent::None => Ok(None),
-        ReplicaContent::New(new) if new.bytes != object.bytes => Err(Refusal::SizeMismatch.into()),
-        ReplicaContent::New(new) => {
-            object::references::name_new(bucket.draft, owner, new)?;
-            Ok(Some(new.content.clone()))
-        }
+    let (new, sealed_key) = match &put.content {
+        ReplicaContent::None => return Ok((object.bytes == 0).then_some((Content::Empty, None))),
+        ReplicaContent::New(new) => (new, None),
+        ReplicaContent::Sealed { content, sealed_key } => (content, Some(sealed_key.clone())),
         ReplicaContent::SameAs { bucket: source } => {
-            let content = content_of_source(bucket, *source, &put.replica)?;
-            object::references::name_again(bucket.draft, owner, &content)?;
-            Ok(Some(content))
+            let stored = content_of_source(bucket, *source, &put.replica)?;
+            object::references::name_again(bucket.draft, owner, &stored.0)?;
+            return Ok(Some(stored));
         }
-        ReplicaContent::Upload { upload, parts } => joined(bucket, &put.replica.key, *upload, parts, object).map(Some),
+        ReplicaContent::Upload { upload, parts } => {
+            return joined(bucket, &put.replica.key, *upload, parts, object).map(Some);
+        }
+    };
+    if new.bytes != object.bytes {
+        return Err(Refusal::SizeMismatch.into());
     }
+    object::references::name_new(bucket.draft, owner, new)?;
+    Ok(Some((new.content.clone(), sealed_key)))
 }
 
-fn content_of_source(bucket: &BucketDraft<'_, '_>, source: BucketId, replica: &Replica) -> Decision<Content> {
+fn content_of_source(bucket: &BucketDraft<'_, '_>, source: BucketId, replica: &Replica) -> Decision<Stored> {
     let selector = VersionSelector::Id(replica.version);
     let found = object::query::version(bucket.draft.view(), bucket.space.owner, source, &replica.key, selector)?;
-    match found.map(|(version, _)| version.kind) {
-        Some(VersionKind::Object(object)) => Ok(object.content),
-        Some(VersionKind::DeleteMarker) | None => Err(Refusal::CopySourceGone.into()),
+    match found.map(|(version, _)| (version.kind, version.options.sealed_key)) {
+        Some((VersionKind::Object(object), sealed_key)) => Ok((object.content, sealed_key)),
+        Some((VersionKind::DeleteMarker, _)) | None => Err(Refusal::CopySourceGone.into()),
     }
 }
 
@@ -140,7 +147,7 @@ fn joined(
     id: UploadId,
     listed: &[PartReference],
     object: &ReplicaObject,
-) -> Decision<Content> {
+) -> Decision<Stored> {
     let space = bucket.space;
     let record = upload::apply::standing(bucket, At { key, upload: id })?;
     let stored = upload::query::parts(bucket.draft.view(), space.owner, space.bucket, id, 0, PARTS_MAX)?;
@@ -152,7 +159,8 @@ fn joined(
     if object.etag.parts.is_some() && etag_of_parts(&selected) != object.etag {
         return Err(Refusal::ChecksumMismatch.into());
     }
-    Ok(upload::complete::join(bucket, &record, &selected, unselected.into_values().collect())?)
+    let content = upload::complete::join(bucket, &record, &selected, unselected.into_values().collect())?;
+    Ok((content, record.options.sealed_key))
 }
 
 fn with_content(object: &ReplicaObject, content: Content) -> ObjectRecord {

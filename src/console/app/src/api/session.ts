@@ -8,6 +8,8 @@ export interface ConsoleSession {
 }
 
 export const signIn = (user: string, password: string) => call<ConsoleSession>('POST', '/console/session', { user, password })
+/** The name of the identity provider, or `null` if there is no single sign-on. */
+export const provider = async () => (await call<{ name: string | null }>('GET', '/oauth2/provider')).name
 export const signOut = () => call('DELETE', '/console/session')
 
 /** Returns `null` if nobody is signed in. */

@@ -92,7 +92,12 @@
       {/snippet}
     </SettingCard>
     <SettingCard bucket={name} title={t('encryption_title')} text={t('encryption_text')} form={settings.encryption}>
-      {#snippet children(values)}<label><input type="checkbox" bind:checked={values.on} />{t('encryption_on')}</label>{/snippet}
+      {#snippet children(values)}
+        <label><input type="checkbox" bind:checked={values.on} />{t('encryption_on')}</label>
+        {#if values.on}
+          <div class="fields"><Field label={t('encryption_key')} {...asTyped} bind:value={values.key} /></div>
+        {/if}
+      {/snippet}
     </SettingCard>
     <SettingCard
       bucket={name}

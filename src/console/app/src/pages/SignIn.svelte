@@ -1,6 +1,7 @@
 <!-- The sign-in. It does not change the URL, so that it leads to the requested page. -->
 <script lang="ts">
   import { ApiError } from '../api/http'
+  import * as api from '../api/session'
   import { session } from '../app/session.svelte'
   import Button from '../ui/Button.svelte'
   import Field from '../ui/Field.svelte'
@@ -12,6 +13,12 @@
   let password = $state('')
   let problem = $state('')
   let busy = $state(false)
+  // The password works without this answer.
+  const provider = api.provider().catch(() => null)
+
+  function leaveForProvider() {
+    location.assign(`/oauth2/provider/sign-in?${new URLSearchParams({ next: location.pathname + location.search })}`)
+  }
 
   async function submit(event: SubmitEvent) {
     event.preventDefault()
@@ -39,7 +46,13 @@
     <Field label={t('signin_password')} name="password" type="password" autocomplete="current-password" required bind:value={password} />
     <p class="problem" role="alert">{problem}</p>
     <Button type="submit" weight="main" disabled={busy}>{busy ? t('signin_busy') : t('signin_submit')}</Button>
-    <p class="hint">{t('signin_hint')}</p>
+    {#await provider then name}
+      {#if name}
+        <Button onclick={leaveForProvider}>{t('signin_provider', { name })}</Button>
+      {:else}
+        <p class="hint">{t('signin_hint')}</p>
+      {/if}
+    {/await}
   </form>
 </main>
 

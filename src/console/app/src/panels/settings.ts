@@ -100,12 +100,17 @@ export const lock: Form<{ days: string; mode: string }> = {
   },
 }
 
-export const encryption: Form<{ on: boolean }> = {
+/** `key` is a named key; without one, the cluster's key is used. */
+export const encryption: Form<{ on: boolean; key: string }> = {
   setting: 'encryption',
-  blank: { on: false },
-  read: () => ({ on: true }),
-  write: ({ on }) => {
-    const rule = element('Rule', element('ApplyServerSideEncryptionByDefault', text('SSEAlgorithm', 'AES256')), text('BucketKeyEnabled', 'false'))
+  blank: { on: false, key: '' },
+  read: (document) => {
+    const algorithm = textOf(document, 'SSEAlgorithm')
+    return { on: algorithm !== '', key: algorithm === 'aws:kms' ? textOf(document, 'KMSMasterKeyID') || 'default' : '' }
+  },
+  write: ({ on, key }) => {
+    const chosen = key.trim() ? [text('SSEAlgorithm', 'aws:kms'), text('KMSMasterKeyID', key.trim())] : [text('SSEAlgorithm', 'AES256')]
+    const rule = element('Rule', element('ApplyServerSideEncryptionByDefault', ...chosen), text('BucketKeyEnabled', 'false'))
     return on ? element('ServerSideEncryptionConfiguration', rule) : ''
   },
 }

@@ -1,0 +1,285 @@
+//! Persons: users for whom an identity provider vouches (docs/single-sign-on.md).
+//! Owns: which user a subject is, and when the provider's word disables or enables it.
+//! Does not own: asking the provider (services).
+//! Invariant: the provider enables only a user that it has disabled itself, and only by a later word.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+
+use super::{PasswordRecord, UserRecord, apply};
+use crate::apply::{Decision, Draft};
+use crate::error::Result;
+use crate::field::{Field, Record};
+use crate::id::UserId;
+use crate::key::SystemSpace;
+use crate::outcome::{Outcome, Refusal};
+use crate::region::accounts::raise_revision;
+use crate::view::{MetadataView, record};
+
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("person record")]
+pub struct PersonRecord {
+    pub user: UserId,
+    /// The issuer, a space, and its `sub` claim.
+    pub subject: String,
+    /// The refresh token with which the provider is asked again, sealed. `None`: it gave none.
+    pub sealed_token: Option<Bytes>,
+    /// When the provider last said something about the person.
+    pub heard_ms: u64,
+    /// When a node last began to ask it.
+    pub asked_ms: u64,
+    /// The user is disabled because of the provider, not by an operator.
+    pub is_out: bool,
+    /// Rises with each new token and each check, so that one node at a time uses a token.
+    pub step: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub enum PersonChange {
+    /// The person has signed in. Creates the user if the subject has none; the outcome is `UserCreated` in any case.
+    #[tag(0)]
+    Vouched {
+        subject: String,
+        /// Of a new user.
+        name: String,
+        quota_bytes: Option<u64>,
+        /// A user of this name who is nobody's yet becomes the person's, except root.
+        adopts: bool,
+        /// `None`: the provider does not decide this.
+        admin: Option<bool>,
+        /// `None` keeps the one on record.
+        sealed_token: Option<Bytes>,
+        /// When the provider said so.
+        issued_ms: u64,
+    },
+    /// Refused unless the record has `step`. It then has the next one.
+    #[tag(1)]
+    BeginCheck { user: UserId, step: u64 },
+    /// Refused unless the record has `step`.
+    #[tag(2)]
+    EndCheck { user: UserId, step: u64, sealed_token: Option<Bytes>, word: Word },
+}
+
+/// What a check found out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub enum Word {
+    #[tag(0)]
+    Unknown,
+    #[tag(1)]
+    In { admin: Option<bool> },
+    #[tag(2)]
+    Out,
+}
+
+pub(crate) fn change(draft: &mut Draft<'_>, change: &PersonChange) -> Decision<Outcome> {
+    let now_ms = draft.time_ms;
+    match change {
+        PersonChange::Vouched { subject, name, quota_bytes, adopts, admin, sealed_token, issued_ms } => {
+            let mut person = match draft.get::<UserId>(&SystemSpace.subject(subject))? {
+                Some(user) => draft.get(&SystemSpace.person(user))?.ok_or(Refusal::NoSuchUser)?,
+                None => add(draft, subject, name, *quota_bytes, *adopts)?,
+            };
+            // A token from before the provider's last word may still be valid.
+            if *issued_ms > person.heard_ms {
+                follow(draft, &mut person, Word::In { admin: *admin }, *issued_ms)?;
+            }
+            if sealed_token.is_some() {
+                person.sealed_token.clone_from(sealed_token);
+                (person.asked_ms, person.step) = (now_ms, person.step + 1);
+            }
+            draft.put(SystemSpace.person(person.user), &person);
+            Ok(Outcome::UserCreated { user: person.user })
+        }
+        PersonChange::BeginCheck { user, step } => {
+            let person = PersonRecord { asked_ms: now_ms, step: step + 1, ..at_step(draft, *user, *step)? };
+            draft.put(SystemSpace.person(*user), &person);
+            Ok(Outcome::Done)
+        }
+        PersonChange::EndCheck { user, step, sealed_token, word } => {
+            let mut person = at_step(draft, *user, *step)?;
+            person.sealed_token = sealed_token.clone().or(person.sealed_token);
+            follow(draft, &mut person, *word, now_ms)?;
+            draft.put(SystemSpace.person(*user), &person);
+            Ok(Outcome::Done)
+        }
+    }
+}
+
+fn add(draft: &mut Draft<'_>, subject: &str, name: &str, quota: Option<u64>, adopts: bool) -> Decision<PersonRecord> {
+    let user = match draft.get::<UserId>(&SystemSpace.user_name(name))? {
+        Some(user) if adopts && user != UserId::ROOT && !draft.exists(&SystemSpace.person(user))? => user,
+        _ => apply::add_user(draft, name, false, quota)?,
+    };
+    draft.put(SystemSpace.subject(subject), &user);
+    raise_revision(draft)?;
+    let (subject, asked_ms) = (subject.to_owned(), draft.time_ms);
+    Ok(PersonRecord { user, subject, sealed_token: None, heard_ms: 0, asked_ms, is_out: false, step: 0 })
+}
+
+fn at_step(draft: &Draft<'_>, user: UserId, step: u64) -> Decision<PersonRecord> {
+    let person = draft.get::<PersonRecord>(&SystemSpace.person(user))?;
+    Ok(person.filter(|person| person.step == step).ok_or(Refusal::StalePerson)?)
+}
+
+/// Changes the user as the provider said at `said_ms`.
+fn follow(draft: &mut Draft<'_>, person: &mut PersonRecord, word: Word, said_ms: u64) -> Decision<()> {
+    let before: UserRecord = draft.get(&SystemSpace.user(person.user))?.ok_or(Refusal::NoSuchUser)?;
+    let mut user = before.clone();
+    match word {
+        Word::Unknown => return Ok(()),
+        Word::In { admin } => {
+            user.enabled |= std::mem::take(&mut person.is_out);
+            // The changes of a user from another region are no longer taken once it is an admin.
+            if !draft.exists(&SystemSpace.user_home(user.id))? {
+                user.admin = admin.unwrap_or(user.admin);
+            }
+        }
+        Word::Out => {
+            person.is_out |= std::mem::take(&mut user.enabled);
+            person.sealed_token = None;
+            end_sign_ins(draft, person.user)?;
+        }
+    }
+    person.heard_ms = said_ms;
+    if user != before {
+        draft.put(SystemSpace.user(user.id), &user);
+        raise_revision(draft)?;
+    }
+    Ok(())
+}
+
+/// They must not come back with the person.
+fn end_sign_ins(draft: &mut Draft<'_>, user: UserId) -> Decision<()> {
+    if let Some(password) = draft.get::<PasswordRecord>(&SystemSpace.password(user))? {
+        draft.put(SystemSpace.password(user), &PasswordRecord { sign_ins: password.sign_ins + 1, ..password });
+    }
+    Ok(())
+}
+
+/// An operator has enabled or disabled the user, which no sign-in undoes.
+pub(super) fn overrule(draft: &mut Draft<'_>, user: UserId) -> Decision<()> {
+    if let Some(person) = draft.get::<PersonRecord>(&SystemSpace.person(user))? {
+        draft.put(SystemSpace.person(user), &PersonRecord { is_out: false, heard_ms: draft.time_ms, ..person });
+    }
+    Ok(())
+}
+
+/// Returns whether the user is disabled because of the provider.
+pub(crate) fn is_out(draft: &Draft<'_>, user: UserId) -> Decision<bool> {
+    Ok(draft.get::<PersonRecord>(&SystemSpace.person(user))?.is_some_and(|person| person.is_out))
+}
+
+pub(super) fn delete(draft: &mut Draft<'_>, user: UserId) -> Decision<()> {
+    if let Some(person) = draft.get::<PersonRecord>(&SystemSpace.person(user))? {
+        draft.delete(SystemSpace.subject(&person.subject));
+        draft.delete(SystemSpace.person(user));
+    }
+    Ok(())
+}
+
+pub fn person_of(view: &dyn MetadataView, subject: &str) -> Result<Option<PersonRecord>> {
+    match record::<UserId>(view, &SystemSpace.subject(subject))? {
+        Some(user) => record(view, &SystemSpace.person(user)),
+        None => Ok(None),
+    }
+}
+
+/// Returns up to `limit` persons who are in, and about whom nobody has asked since `since_ms`.
+pub fn unchecked(view: &dyn MetadataView, since_ms: u64, limit: usize) -> Result<Vec<PersonRecord>> {
+    let mut persons = Vec::new();
+    view.scan(SystemSpace.persons().bounds(), &mut |_, value| {
+        let person = PersonRecord::from_bytes(value);
+        if !person.as_ref().is_ok_and(|person| person.is_out || person.asked_ms >= since_ms) {
+            persons.push(person);
+        }
+        if persons.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    Ok(persons.into_iter().collect::<Result<_, _>>()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::account::query;
+    use crate::system_change::SystemChange;
+    use crate::test_group::TestGroup;
+    use crate::testing::initialization;
+
+    const ANN: UserId = UserId(2);
+    const LATER_MS: u64 = u64::MAX / 2;
+
+    fn group() -> TestGroup {
+        let mut group = TestGroup::new();
+        group.commit_system(initialization());
+        group
+    }
+
+    fn vouch(group: &mut TestGroup, subject: &str, name: &str, adopts: bool, issued_ms: u64) -> Outcome {
+        let (subject, name, sealed_token) = (subject.to_owned(), name.to_owned(), None);
+        let change =
+            PersonChange::Vouched { subject, name, quota_bytes: None, adopts, admin: None, sealed_token, issued_ms };
+        group.commit_system(SystemChange::ChangePerson(change))
+    }
+
+    fn put_out(group: &mut TestGroup) {
+        let change = PersonChange::EndCheck { user: ANN, step: 0, sealed_token: None, word: Word::Out };
+        assert_eq!(group.commit_system(SystemChange::ChangePerson(change)), Outcome::Done);
+    }
+
+    fn is_enabled(group: &TestGroup) -> bool {
+        query::user(&group.records, ANN).unwrap().unwrap().enabled
+    }
+
+    #[test]
+    fn a_subject_keeps_its_user_and_takes_nobody_elses() {
+        let (mut group, taken) = (group(), Outcome::Refused(Refusal::UserExists));
+        assert_eq!(vouch(&mut group, "1", "ann", false, 1), Outcome::UserCreated { user: ANN });
+        assert_eq!(vouch(&mut group, "1", "root", true, 2), Outcome::UserCreated { user: ANN }, "renamed there");
+        assert_eq!(vouch(&mut group, "2", "ann", true, 3), taken);
+        assert_eq!(vouch(&mut group, "2", "root", true, 3), taken);
+        group.commit_system(SystemChange::CreateUser { name: "ben".to_owned(), admin: false, quota_bytes: None });
+        assert_eq!(vouch(&mut group, "2", "ben", false, 3), taken);
+        assert_eq!(vouch(&mut group, "2", "ben", true, 3), Outcome::UserCreated { user: UserId(3) });
+        group.commit_system(SystemChange::DeleteUser { user: ANN });
+        assert_eq!(vouch(&mut group, "1", "ann", false, 4), Outcome::UserCreated { user: UserId(4) });
+    }
+
+    #[test]
+    fn only_a_later_sign_in_brings_back_whom_the_provider_put_out() {
+        let mut group = group();
+        vouch(&mut group, "1", "ann", false, 1);
+        put_out(&mut group);
+        vouch(&mut group, "1", "ann", false, 2);
+        assert!(!is_enabled(&group), "by a token from before");
+        vouch(&mut group, "1", "ann", false, LATER_MS);
+        assert!(is_enabled(&group));
+    }
+
+    #[test]
+    fn no_sign_in_brings_back_whom_an_operator_disabled() {
+        let disable = || SystemChange::UpdateUser { user: ANN, enabled: Some(false), quota_bytes: None };
+        for is_operator_first in [true, false] {
+            let mut group = group();
+            vouch(&mut group, "1", "ann", false, 1);
+            if is_operator_first {
+                group.commit_system(disable());
+            }
+            put_out(&mut group);
+            if !is_operator_first {
+                group.commit_system(disable());
+            }
+            vouch(&mut group, "1", "ann", false, LATER_MS);
+            assert!(!is_enabled(&group), "{is_operator_first}");
+        }
+    }
+
+    #[test]
+    fn one_node_checks_a_person() {
+        let mut group = group();
+        vouch(&mut group, "1", "ann", false, 1);
+        let begin = || SystemChange::ChangePerson(PersonChange::BeginCheck { user: ANN, step: 0 });
+        assert_eq!(group.commit_system(begin()), Outcome::Done);
+        assert_eq!(group.commit_system(begin()), Outcome::Refused(Refusal::StalePerson));
+    }
+}

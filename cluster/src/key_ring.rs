@@ -1,0 +1,252 @@
+//! Key ring: seals the keys of objects under named keys, and opens them (docs/s3/encryption.md).
+//! Owns: what wraps the versions of a named key, and how long an unwrapped one stays in memory.
+//! Does not own: the records (`metadata::named_key`), which objects get a named key (the callers).
+//! Invariant: no key is stored or logged in the clear. Each use reads the record, so a disabled key opens nothing.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::{BoxFuture, ready};
+use futures::{StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
+use tokio::sync::OnceCell;
+use tokio::time::Instant;
+
+use crate::client::{MetadataClient, Route};
+use crate::data::DataKey;
+use crate::error::{Error, ErrorKind, Result};
+use crate::id::UserId;
+use crate::metadata::command::Change;
+use crate::metadata::named_key::{self, DEFAULT_KEY, KeyChange, NamedKeyRecord, SealedKey};
+use crate::metadata::secret_box::SecretBox;
+use crate::metadata::system_change::SystemChange;
+
+/// How long an unwrapped version is used. So an outside service is asked once in this time, however many objects are
+/// read, and what is revoked there ends here as soon.
+const UNWRAPPED_FOR: Duration = Duration::from_secs(10);
+
+/// Versions that a rotation wraps at once.
+const WRAPS_AT_ONCE: usize = 8;
+
+type KeyBytes = [u8; 32];
+
+/// Keeps keys that never leave it, and encrypts other keys with them.
+pub trait KeyService: Send + Sync + 'static {
+    /// Fails with `Unavailable` if it is worth trying again, and with `Conflict` if the service refuses.
+    fn wrap<'a>(&'a self, name: &'a str, plain: &'a [u8]) -> BoxFuture<'a, Result<Bytes>>;
+
+    fn unwrap<'a>(&'a self, name: &'a str, wrapped: &'a [u8]) -> BoxFuture<'a, Result<Vec<u8>>>;
+}
+
+/// The master key as a key service.
+impl KeyService for SecretBox {
+    fn wrap<'a>(&'a self, name: &'a str, plain: &'a [u8]) -> BoxFuture<'a, Result<Bytes>> {
+        Box::pin(ready(self.seal(&format!("named key {name}"), plain)))
+    }
+
+    fn unwrap<'a>(&'a self, name: &'a str, wrapped: &'a [u8]) -> BoxFuture<'a, Result<Vec<u8>>> {
+        Box::pin(ready(self.open(&format!("named key {name}"), wrapped)))
+    }
+}
+
+/// Why a named key cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum KeyFault {
+    #[error("there is no encryption key `{0}`")]
+    Missing(String),
+    #[error("the encryption key `{0}` is disabled")]
+    Disabled(String),
+    #[error("the encryption key `{name}` cannot be used: {why}")]
+    Refused { name: String, why: String },
+    #[error(transparent)]
+    Failed(#[from] Error),
+}
+
+impl KeyFault {
+    /// `kind`: of the faults that only an operator can end.
+    pub fn into_error(self, kind: ErrorKind) -> Error {
+        match self {
+            Self::Failed(error) => error,
+            lasting => Error::new(kind, lasting.to_string()),
+        }
+    }
+}
+
+/// The named key for a new object, and the encryption context.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyChoice {
+    pub name: String,
+    pub context: String,
+}
+
+impl KeyChoice {
+    pub fn new(name: &str) -> Self {
+        Self { name: name.to_owned(), context: String::new() }
+    }
+
+    pub fn of(sealed: &SealedKey) -> Self {
+        Self { name: sealed.name.clone(), context: sealed.context.clone() }
+    }
+}
+
+/// A version that is unwrapped by the first request that needs it, and when that began.
+type Unwrapped = (Instant, Arc<OnceCell<Result<KeyBytes, Arc<Error>>>>);
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct KeyRing {
+    metadata: MetadataClient,
+    master: Arc<SecretBox>,
+    outside: Option<Arc<dyn KeyService>>,
+    /// By the wrapped bytes.
+    unwrapped: Arc<Mutex<HashMap<Bytes, Unwrapped>>>,
+}
+
+impl KeyRing {
+    pub fn new(metadata: MetadataClient, master: Arc<SecretBox>, outside: Option<Arc<dyn KeyService>>) -> Self {
+        Self { metadata, master, outside, unwrapped: Arc::default() }
+    }
+
+    /// Returns a random key for an object in a bucket of `owner`, and what to store of it. All nodes must have format
+    /// level 2.
+    pub async fn generate(&self, owner: UserId, choice: KeyChoice) -> Result<(DataKey, SealedKey), KeyFault> {
+        let plain: KeyBytes = rand::random();
+        Ok((DataKey::of_object(&plain), self.seal(owner, choice, &plain).await?))
+    }
+
+    pub async fn open(&self, sealed: &SealedKey) -> Result<DataKey, KeyFault> {
+        Ok(DataKey::of_object(&self.unseal(sealed).await?))
+    }
+
+    /// Returns the same key under the latest version of a named key, for a copy that shares the bytes.
+    pub async fn reseal(&self, sealed: &SealedKey, owner: UserId, choice: KeyChoice) -> Result<SealedKey, KeyFault> {
+        self.seal(owner, choice, &self.unseal(sealed).await?).await
+    }
+
+    /// Returns the change that creates a key. `outside`: the key of the outside service that wraps it.
+    pub async fn creation(
+        &self,
+        name: &str,
+        user: Option<UserId>,
+        outside: Option<String>,
+    ) -> Result<KeyChange, KeyFault> {
+        let wrapped = self.wrap(name, outside.as_deref(), &rand::random()).await?;
+        // A service that may only encrypt would take objects that nobody can read.
+        self.unwrap(name, outside.as_deref(), &wrapped).await?;
+        Ok(KeyChange::CreateKey { user, outside, wrapped })
+    }
+
+    /// Returns the change that adds a version. The others are wrapped anew, so that the outside service can retire the
+    /// old versions of its own key.
+    pub async fn rotation(&self, key: &NamedKeyRecord) -> Result<KeyChange, KeyFault> {
+        let (name, outside) = (key.name.as_str(), key.outside.as_deref());
+        let again = |wrapped: Bytes| async move {
+            let plain = self.unwrap(name, outside, &wrapped).await?;
+            self.wrap(name, outside, &plain).await
+        };
+        let mut versions: Vec<Bytes> =
+            stream::iter(key.versions.clone()).map(again).buffered(WRAPS_AT_ONCE).try_collect().await?;
+        versions.push(self.wrap(name, outside, &rand::random()).await?);
+        Ok(KeyChange::RotateKey { first: key.versions.first().cloned().unwrap_or_default(), versions })
+    }
+
+    /// Returns a key that new objects in the buckets of `owner` may get.
+    pub async fn usable(&self, owner: UserId, name: &str) -> Result<NamedKeyRecord, KeyFault> {
+        let key = match self.enabled(name).await {
+            Err(KeyFault::Missing(_)) if name == DEFAULT_KEY => {
+                let change = self.creation(name, None, None).await?;
+                // It is refused if another request was faster.
+                self.metadata
+                    .commit(Change::System(SystemChange::ChangeNamedKey { name: name.into(), change }))
+                    .await?;
+                self.enabled(name).await?
+            }
+            key => key?,
+        };
+        match key.user.is_none_or(|user| user == owner) {
+            true => Ok(key),
+            false => Err(KeyFault::Missing(key.name)),
+        }
+    }
+
+    async fn enabled(&self, name: &str) -> Result<NamedKeyRecord, KeyFault> {
+        let sought = name.to_owned();
+        match self.metadata.read(Route::System, move |view| named_key::named_key(view, &sought)).await? {
+            Some(key) if key.enabled => Ok(key),
+            Some(key) => Err(KeyFault::Disabled(key.name)),
+            None => Err(KeyFault::Missing(name.to_owned())),
+        }
+    }
+
+    async fn seal(&self, owner: UserId, choice: KeyChoice, plain: &KeyBytes) -> Result<SealedKey, KeyFault> {
+        let key = self.usable(owner, &choice.name).await?;
+        let version = key.versions.len().saturating_sub(1) as u32;
+        let sealed = self.version(&key, version).await?.seal(&choice.context, plain)?;
+        Ok(SealedKey { name: choice.name, version, context: choice.context, sealed })
+    }
+
+    async fn unseal(&self, sealed: &SealedKey) -> Result<KeyBytes, KeyFault> {
+        let key = self.enabled(&sealed.name).await?;
+        let opened = self.version(&key, sealed.version).await?.open(&sealed.context, &sealed.sealed);
+        // The object's key was deleted, and this is a later one of the same name.
+        opened.ok().and_then(|plain| plain.try_into().ok()).ok_or(KeyFault::Missing(key.name))
+    }
+
+    async fn version(&self, key: &NamedKeyRecord, version: u32) -> Result<SecretBox, KeyFault> {
+        let wrapped = key.versions.get(version as usize).ok_or_else(|| KeyFault::Missing(key.name.clone()))?;
+        let cell = {
+            let (mut unwrapped, now) = (self.unwrapped.lock(), Instant::now());
+            let is_fresh = |(since, _): &Unwrapped| now < *since + UNWRAPPED_FOR;
+            if !unwrapped.get(wrapped).is_some_and(is_fresh) {
+                unwrapped.retain(|_, known| is_fresh(known));
+            }
+            unwrapped.entry(wrapped.clone()).or_insert_with(|| (now, Arc::default())).1.clone()
+        };
+        let (name, outside) = (&key.name, key.outside.as_deref());
+        let service = self.service(name, outside)?;
+        // Those who wait share a failure, too: otherwise each would wait for the timeouts of all before it.
+        let attempt = || async {
+            let plain = unwrap(service, outside.unwrap_or(name), wrapped).await;
+            plain.inspect_err(|_| drop(self.unwrapped.lock().remove(wrapped))).map_err(Arc::new)
+        };
+        match cell.get_or_init(attempt).await {
+            Ok(plain) => Ok(SecretBox::new(plain)),
+            Err(error) => Err(of_service(name, Error::new(error.kind(), error.to_string()))),
+        }
+    }
+
+    async fn wrap(&self, name: &str, outside: Option<&str>, plain: &KeyBytes) -> Result<Bytes, KeyFault> {
+        let wrapped = self.service(name, outside)?.wrap(outside.unwrap_or(name), plain).await;
+        wrapped.map_err(|error| of_service(name, error))
+    }
+
+    async fn unwrap(&self, name: &str, outside: Option<&str>, wrapped: &[u8]) -> Result<KeyBytes, KeyFault> {
+        unwrap(self.service(name, outside)?, outside.unwrap_or(name), wrapped)
+            .await
+            .map_err(|error| of_service(name, error))
+    }
+
+    fn service(&self, name: &str, outside: Option<&str>) -> Result<&dyn KeyService, KeyFault> {
+        match (outside, &self.outside) {
+            (None, _) => Ok(&*self.master),
+            (Some(_), Some(service)) => Ok(&**service),
+            (Some(_), None) => {
+                Err(KeyFault::Refused { name: name.to_owned(), why: "this node has no `vault.url`".to_owned() })
+            }
+        }
+    }
+}
+
+async fn unwrap(service: &dyn KeyService, name: &str, wrapped: &[u8]) -> Result<KeyBytes> {
+    let plain = service.unwrap(name, wrapped).await?;
+    plain.try_into().map_err(|_| Error::new(ErrorKind::Corrupt, "a key does not have 256 bits"))
+}
+
+fn of_service(name: &str, error: Error) -> KeyFault {
+    match error.kind() {
+        ErrorKind::Conflict => KeyFault::Refused { name: name.to_owned(), why: error.to_string() },
+        _ => KeyFault::Failed(error),
+    }
+}

@@ -1,0 +1,66 @@
+//! `GET` and `POST /encryption-keys`, `PATCH` and `DELETE /encryption-keys/{name}`, `POST /encryption-keys/{name}/rotate`
+
+use axum::Json;
+use axum::extract::{Path, State};
+use bytes::Bytes;
+use http::StatusCode;
+use onggi_cluster::metadata::named_key::{KeyChange, NamedKeyRecord, is_key_name};
+
+use crate::admin::AdminApi;
+use crate::admin::error::{AdminError, Result};
+use crate::admin::message::{CreateEncryptionKey, EncryptionKey, EncryptionKeys, UpdateEncryptionKey};
+use crate::admin::operations::wire;
+use crate::services::{ErrorKind, account_id};
+
+pub async fn create(State(api): State<AdminApi>, body: Bytes) -> Result<Json<EncryptionKey>> {
+    let CreateEncryptionKey { name, user, vault_key } = wire::parse(&body)?;
+    if !is_key_name(&name) || !vault_key.as_deref().is_none_or(is_key_name) {
+        return Err(AdminError::invalid("the name of a key must be 1 to 128 letters, digits, `-` or `_`".into()));
+    }
+    let user = match user {
+        Some(user) => Some(api.services.identity.user_by_name(&user).await?.id),
+        None => None,
+    };
+    api.services.encryption.create_key(&name, user, vault_key).await?;
+    show(&api, &name).await
+}
+
+pub async fn list(State(api): State<AdminApi>) -> Result<Json<EncryptionKeys>> {
+    let mut keys = Vec::new();
+    for key in api.services.encryption.keys().await? {
+        keys.push(shown(&api, key).await?);
+    }
+    Ok(Json(EncryptionKeys { keys }))
+}
+
+pub async fn update(State(api): State<AdminApi>, Path(name): Path<String>, body: Bytes) -> Result<Json<EncryptionKey>> {
+    let UpdateEncryptionKey { enabled } = wire::parse(&body)?;
+    api.services.encryption.change_key(&name, KeyChange::EnableKey(enabled)).await?;
+    show(&api, &name).await
+}
+
+pub async fn rotate(State(api): State<AdminApi>, Path(name): Path<String>) -> Result<Json<EncryptionKey>> {
+    api.services.encryption.rotate_key(&name).await?;
+    show(&api, &name).await
+}
+
+pub async fn delete(State(api): State<AdminApi>, Path(name): Path<String>) -> Result<StatusCode> {
+    api.services.encryption.change_key(&name, KeyChange::DeleteKey).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn show(api: &AdminApi, name: &str) -> Result<Json<EncryptionKey>> {
+    Ok(Json(shown(api, api.services.encryption.key(name).await?).await?))
+}
+
+async fn shown(api: &AdminApi, key: NamedKeyRecord) -> Result<EncryptionKey> {
+    let user = match key.user {
+        None => None,
+        Some(user) => Some(match api.services.identity.user(user).await {
+            Err(error) if error.kind() == ErrorKind::NotFound => account_id(user),
+            found => found?.name,
+        }),
+    };
+    let NamedKeyRecord { name, created_ms, rotated_ms, enabled, outside: vault_key, versions, .. } = key;
+    Ok(EncryptionKey { name, enabled, user, vault_key, versions: versions.len(), created_ms, rotated_ms })
+}

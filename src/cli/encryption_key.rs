@@ -1,0 +1,73 @@
+//! `onggi admin encryption-key`: manages the named keys of SSE-KMS.
+
+use anyhow::Result;
+use clap::Subcommand;
+
+use crate::admin::message::{CreateEncryptionKey, EncryptionKey, EncryptionKeys, UpdateEncryptionKey};
+use crate::cli::https::AdminClient;
+use crate::cli::output;
+use crate::percent::segment;
+
+#[derive(Debug, Subcommand)]
+pub enum EncryptionKeyCommand {
+    /// Create a key, which requests and buckets name as their KMS key id
+    #[command(alias = "add")]
+    Create {
+        name: String,
+        /// Let only the buckets of this user use it
+        #[arg(long)]
+        user: Option<String>,
+        /// Protect it by this key of Vault's transit engine, instead of the master key
+        #[arg(long, value_name = "NAME")]
+        vault_key: Option<String>,
+    },
+    /// List the keys
+    #[command(alias = "ls")]
+    List,
+    /// Add a version for new objects; older objects stay readable
+    Rotate { name: String },
+    /// Refuse reads and writes of the objects under a key
+    Disable { name: String },
+    /// Allow them again
+    Enable { name: String },
+    /// Delete a disabled key; its objects can never be read again
+    Delete { name: String },
+}
+
+pub async fn run(client: &AdminClient, command: EncryptionKeyCommand, json: bool) -> Result<()> {
+    let path = |name: &str| format!("/encryption-keys/{}", segment(name));
+    let set_enabled = async |name: &str, enabled| client.patch(&path(name), &UpdateEncryptionKey { enabled }).await;
+    let key: EncryptionKey = match command {
+        EncryptionKeyCommand::Create { name, user, vault_key } => {
+            client.post("/encryption-keys", &CreateEncryptionKey { name, user, vault_key }).await?
+        }
+        EncryptionKeyCommand::Rotate { name } => client.post(&format!("{}/rotate", path(&name)), &()).await?,
+        EncryptionKeyCommand::Disable { name } => set_enabled(&name, false).await?,
+        EncryptionKeyCommand::Enable { name } => set_enabled(&name, true).await?,
+        EncryptionKeyCommand::Delete { name } => {
+            client.delete(&path(&name)).await?;
+            return output::done(json, &format!("encryption key {name} was deleted"));
+        }
+        EncryptionKeyCommand::List => {
+            let all: EncryptionKeys = client.get("/encryption-keys").await?;
+            return if json { output::print_json(&all) } else { print_keys(&all.keys) };
+        }
+    };
+    if json { output::print_json(&key) } else { print_keys(&[key]) }
+}
+
+fn print_keys(keys: &[EncryptionKey]) -> Result<()> {
+    let row = |key: &EncryptionKey| {
+        vec![
+            key.name.clone(),
+            output::yes_no(key.enabled),
+            key.user.clone().unwrap_or_else(|| "all".to_owned()),
+            key.vault_key.as_ref().map_or_else(|| "master key".to_owned(), |name| format!("Vault: {name}")),
+            key.versions.to_string(),
+            output::time(key.rotated_ms),
+        ]
+    };
+    let rows: Vec<_> = keys.iter().map(row).collect();
+    print!("{}", output::table(&["NAME", "ENABLED", "USER", "PROTECTED BY", "VERSIONS", "LATEST"], &rows));
+    Ok(())
+}

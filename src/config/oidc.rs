@@ -1,0 +1,66 @@
+//! Settings of single sign-on.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::config::section::section;
+use crate::config::setting::{ByteSize, Origin, SafeUrl};
+
+section! {
+    /// [Single sign-on](single-sign-on.md) by OpenID Connect.
+    OidcConfig in "oidc" {
+        /// The identity provider, exactly as the `iss` of its tokens.
+        issuer: Option<SafeUrl> = None;
+        /// The id of this cluster there.
+        client_id: String = String::new();
+        /// File with its secret, unless it is a public client.
+        client_secret_file: Option<PathBuf> = None;
+        /// The provider's name on the sign-in button.
+        name: String = "single sign-on".into();
+        /// Where browsers reach the web page. By default, the host that they ask for.
+        web_origin: Option<Origin> = None;
+        /// Requested if the provider lists them, besides `openid`.
+        scopes: Vec<String> = ["profile", "email", "groups", "offline_access"].map(String::from).into();
+        /// More parameters of the sign-in, like `prompt=consent`.
+        parameters: Vec<String> = Vec::new();
+        /// The claim that names a new user.
+        user_claim: String = "preferred_username".into();
+        /// The claim with a person's groups; a dot goes into an object.
+        groups_claim: String = "groups".into();
+        /// Only members of these groups get in; `*` is everybody. Required.
+        allowed_groups: Vec<String> = Vec::new();
+        /// Members of these groups are admins. If empty, the provider does not decide that.
+        admin_groups: Vec<String> = Vec::new();
+        /// Quota of new users.
+        quota: Option<ByteSize> = None;
+        /// Give a person the existing user of the same name, except `root`. Safe only if people cannot choose their
+        /// names.
+        adopt_users: bool = false;
+        /// How often the provider is asked about each person.
+        check_interval: Duration = Duration::from_secs(15 * 60);
+        /// How long a sign-in keeps a person in if it came without a refresh token.
+        unchecked_max: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+        /// The user whose IAM groups and policies the role `claims` gives.
+        account: String = String::new();
+        /// More issuers, whose tokens can only assume roles that trust them, like that of a Kubernetes cluster.
+        role_issuers: Vec<SafeUrl> = Vec::new();
+        /// Accepted by STS besides `client_id`, like `sts.amazonaws.com`.
+        audiences: Vec<String> = Vec::new();
+        /// PEM file with a certificate authority to trust besides the system's.
+        ca: Option<PathBuf> = None;
+    }
+    problems: |oidc| {
+        let has_issuer = oidc.issuer.is_some();
+        let checks = [
+            (has_issuer && oidc.client_id.is_empty(), "`oidc.issuer` needs `oidc.client_id`"),
+            (
+                has_issuer && oidc.allowed_groups.is_empty(),
+                "`oidc.issuer` needs `oidc.allowed_groups`: name them, or `*` for everybody whom the provider knows",
+            ),
+            (!oidc.role_issuers.is_empty() && oidc.audiences.is_empty(), "`oidc.role_issuers` needs `oidc.audiences`"),
+            (oidc.parameters.iter().any(|pair| !pair.contains('=')), "`oidc.parameters` must be like `prompt=consent`"),
+            (oidc.check_interval < Duration::from_secs(1), "`oidc.check_interval` must be at least 1s"),
+        ];
+        checks.into_iter().filter(|(is_wrong, _)| *is_wrong).map(|(_, problem)| problem.into()).collect()
+    }
+}

@@ -1,0 +1,98 @@
+//! Calls to the services that an operator has named in the configuration: Vault, and identity providers.
+//! Owns: which certificates are trusted, and the limits of time and size. No redirect is followed.
+
+pub mod vault;
+
+use std::error::Error as StdError;
+use std::iter::successors;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use bytes::Bytes;
+use http::{Request, StatusCode};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::{ClientConfig, RootCertStore};
+use serde_json::Value;
+use tokio::time::timeout;
+
+/// From the start of the connection to the end of the response.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
+const ANSWER_BYTES_MAX: usize = 1 << 20;
+/// Shorter than servers keep an idle connection, so that no request meets its end.
+const IDLE_MAX: Duration = Duration::from_secs(2);
+/// Of texts from outside, in messages.
+const QUOTED_CHARS_MAX: usize = 200;
+
+/// Trusts the certificate authorities of the system and, if given, those in the PEM file `authority`.
+pub fn client_tls(authority: Option<&Path>) -> anyhow::Result<ClientConfig> {
+    let mut roots = RootCertStore::empty();
+    // Unreadable certificates of the system are skipped. If one of them is needed, the handshake fails.
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    if let Some(authority) = authority {
+        let certificates = CertificateDer::pem_file_iter(authority).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+        roots.add_parsable_certificates(
+            certificates.with_context(|| format!("{} is not a valid PEM file", authority.display()))?,
+        );
+    }
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+    Ok(config.with_root_certificates(roots).with_no_client_auth())
+}
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct JsonClient(Client<HttpsConnector<HttpConnector>, Full<Bytes>>);
+
+impl JsonClient {
+    pub fn new(authority: Option<&Path>) -> anyhow::Result<Self> {
+        let tls = HttpsConnectorBuilder::new().with_tls_config(client_tls(authority)?);
+        let mut builder = Client::builder(TokioExecutor::new());
+        builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_MAX);
+        Ok(Self(builder.build(tls.https_or_http().enable_http1().build())))
+    }
+
+    /// Returns the status and the document, which is `null` if it is no JSON; or why there is no answer.
+    pub async fn call(&self, head: http::request::Builder, body: String) -> Result<(StatusCode, Value), String> {
+        let request: Request<Full<Bytes>> = head.body(body.into()).map_err(|error| error.to_string())?;
+        let address = request.uri().authority().map(ToString::to_string).unwrap_or_default();
+        let answer = async {
+            let (head, body) = self.0.request(request).await?.into_parts();
+            let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await?.to_bytes();
+            Ok::<_, Box<dyn StdError + Send + Sync>>((head.status, serde_json::from_slice(&body).unwrap_or_default()))
+        };
+        match timeout(ANSWER_TIME_MAX, answer).await {
+            Ok(answer) => answer.map_err(|error| format!("{address}: {}", root_cause(&*error))),
+            Err(_) => Err(format!("{address}: no response within {} s", ANSWER_TIME_MAX.as_secs())),
+        }
+    }
+}
+
+/// The outermost error of a client only says "connect".
+pub fn root_cause(error: &(dyn StdError + 'static)) -> String {
+    successors(Some(error), |error| (**error).source()).last().map_or_else(String::new, ToString::to_string)
+}
+
+/// Returns a text from outside as one short line.
+pub fn quoted(text: &str) -> String {
+    text.split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ")
+        .chars()
+        .filter(|c| !c.is_control())
+        .take(QUOTED_CHARS_MAX)
+        .collect()
+}
+
+/// Reads a secret that is alone in its file, however an editor has saved it. Each use reads it again, so it can change.
+pub async fn read_secret(path: &Path) -> Result<String, String> {
+    let text = tokio::fs::read_to_string(path).await.map_err(|error| format!("read {}: {error}", path.display()))?;
+    Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
+}
