@@ -12,6 +12,7 @@ mod drive;
 mod encryption_key;
 mod group;
 mod https;
+mod import;
 mod key;
 mod node;
 mod notification_target;

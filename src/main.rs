@@ -7,9 +7,6 @@ use std::process::ExitCode;
 
 use onggi::cli::Cli;
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 fn main() -> ExitCode {
     if !has_processor_features() {
         eprintln!(

@@ -5,10 +5,10 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 
 use crate::private_file;
-use crate::services::{KeyPair, Secret};
+use crate::services::KeyPair;
 
 pub const ACCESS_KEY_VARIABLE: &str = "ONGGI_ROOT_ACCESS_KEY";
 pub const SECRET_KEY_VARIABLE: &str = "ONGGI_ROOT_SECRET_KEY";
@@ -82,14 +82,8 @@ fn parse(access_key: Option<String>, secret_key: Option<String>) -> Result<Optio
         (Some(access_key), Some(secret_key)) => (access_key, secret_key),
         _ => bail!("{ACCESS_KEY_VARIABLE} and {SECRET_KEY_VARIABLE} belong together: set both or none"),
     };
-    let well_formed = |c: char| c.is_ascii_alphanumeric() || "-_.+=@".contains(c);
-    if !(3..=128).contains(&access_key.len()) || !access_key.chars().all(well_formed) {
-        bail!("{ACCESS_KEY_VARIABLE} must have 3 to 128 letters, digits or -_.+=@");
-    }
-    if !(8..=128).contains(&secret_key.len()) || !secret_key.chars().all(|c| c.is_ascii_graphic()) {
-        bail!("{SECRET_KEY_VARIABLE} must have 8 to 128 printable ASCII characters without spaces");
-    }
-    Ok(Some(KeyPair { access_key, secret: Secret::new(secret_key) }))
+    let pair = KeyPair::chosen(access_key, secret_key);
+    pair.map(Some).map_err(|part| anyhow!(part.problem(ACCESS_KEY_VARIABLE, SECRET_KEY_VARIABLE)))
 }
 
 #[cfg(test)]

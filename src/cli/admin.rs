@@ -6,7 +6,8 @@ use clap::{Args, Subcommand};
 
 use crate::cli::https::AdminClient;
 use crate::cli::{
-    bucket, cluster, encryption_key, group, key, node, notification_target, output, region, scrub, status, token, user,
+    bucket, cluster, encryption_key, group, import, key, node, notification_target, output, region, scrub, status,
+    token, user,
 };
 use crate::gateway::tls::authority_path;
 
@@ -50,6 +51,8 @@ enum Noun {
     /// Manage the buckets of all users
     #[command(subcommand)]
     Bucket(bucket::BucketCommand),
+    /// Copy the buckets of another S3 store, with all versions; repeat it until the switch
+    Import(import::ImportArguments),
     /// Show the state of the cluster
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -89,6 +92,7 @@ pub async fn run(arguments: AdminArguments) -> anyhow::Result<()> {
         Noun::Key(command) => key::run(&client, command, json).await,
         Noun::EncryptionKey(command) => encryption_key::run(&client, command, json).await,
         Noun::Bucket(command) => bucket::run(&client, command, json).await,
+        Noun::Import(arguments) => Box::pin(import::run(&client, &connection, arguments)).await,
         Noun::Cluster(command) => cluster::run(&client, command, json).await,
         Noun::Group(command) => group::run(&client, command, json).await,
         Noun::Node(command) => node::run(&client, command, json).await,

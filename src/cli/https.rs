@@ -12,6 +12,7 @@ use aws_sigv4::http_request::{
 };
 use aws_sigv4::sign::v4;
 use bytes::Bytes;
+use http::header::HOST;
 use http::{Method, Request, StatusCode, Uri};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
@@ -109,7 +110,7 @@ const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 pub struct AdminClient {
     endpoint: String,
-    credentials: KeyPair,
+    pub credentials: KeyPair,
     http: HttpsClient,
 }
 
@@ -166,35 +167,40 @@ impl AdminClient {
     }
 
     fn signed(&self, method: Method, url: &str, body: Vec<u8>) -> Result<Request<Full<Bytes>>> {
-        let uri: Uri = url.parse().with_context(|| format!("`{url}` is not a URL"))?;
-        let host = uri.authority().map(|authority| authority.as_str()).unwrap_or_default().to_string();
-        let KeyPair { access_key, secret } = &self.credentials;
-        let identity = Credentials::new(access_key, secret.expose(), None, None, "onggi").into();
-        let mut settings = SigningSettings::default();
-        // As in S3, the path is signed without normalization, and the hash of the body is sent as a header.
-        settings.percent_encoding_mode = PercentEncodingMode::Single;
-        settings.uri_path_normalization_mode = UriPathNormalizationMode::Disabled;
-        settings.payload_checksum_kind = PayloadChecksumKind::XAmzSha256;
-        let parameters = v4::SigningParams::builder()
-            .identity(&identity)
-            .region("onggi")
-            .name(SIGNING_SERVICE)
-            .time(SystemTime::now())
-            .settings(settings)
-            .build()?
-            .into();
-        let headers = [("host", host.as_str())].into_iter();
-        let signable = SignableRequest::new(method.as_str(), url, headers, SignableBody::Bytes(&body))?;
-        let (instructions, _) = sign(signable, &parameters)?.into_parts();
-        let mut request = Request::builder()
-            .method(method)
-            .uri(uri)
-            .header("host", &host)
-            .header("content-type", "application/json")
-            .body(Full::new(Bytes::from(body)))?;
-        instructions.apply_to_request_http1x(&mut request);
+        let request = Request::builder().method(method).uri(url).header("content-type", "application/json");
+        let body = Bytes::from(body);
+        let mut request = request.body(Full::new(body.clone())).with_context(|| format!("`{url}` is not a URL"))?;
+        sign_request(&mut request, &self.credentials, (SIGNING_SERVICE, "onggi"), SignableBody::Bytes(&body))?;
         Ok(request)
     }
+}
+
+/// Signs a request with all its headers by Signature Version 4, for a service and a region.
+pub fn sign_request<B>(
+    request: &mut Request<B>,
+    KeyPair { access_key, secret }: &KeyPair,
+    (service, region): (&str, &str),
+    body: SignableBody<'_>,
+) -> Result<()> {
+    let host = request.uri().authority().map_or("", |authority| authority.as_str()).parse()?;
+    request.headers_mut().insert(HOST, host);
+    let identity = Credentials::new(access_key, secret.expose(), None, None, "onggi").into();
+    let mut settings = SigningSettings::default();
+    // As in S3, the path is signed without normalization, and the hash of the body is sent as a header.
+    settings.percent_encoding_mode = PercentEncodingMode::Single;
+    settings.uri_path_normalization_mode = UriPathNormalizationMode::Disabled;
+    settings.payload_checksum_kind = PayloadChecksumKind::XAmzSha256;
+    let parameters = v4::SigningParams::builder().identity(&identity).region(region).name(service);
+    let parameters = parameters.time(SystemTime::now()).settings(settings).build()?.into();
+    let mut headers = Vec::new();
+    for (name, value) in request.headers() {
+        let text = std::str::from_utf8(value.as_bytes()).with_context(|| format!("the header {name} is not UTF-8"))?;
+        headers.push((name.as_str(), text));
+    }
+    let signable =
+        SignableRequest::new(request.method().as_str(), request.uri().to_string(), headers.into_iter(), body)?;
+    sign(signable, &parameters)?.into_parts().0.apply_to_request_http1x(request);
+    Ok(())
 }
 
 fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T> {

@@ -7,7 +7,7 @@ use clap::Subcommand;
 use time::macros::format_description;
 use time::{Date, Duration, OffsetDateTime};
 
-use crate::admin::message::{CreateKey, CreatedKey, Key, Keys, UpdateKey};
+use crate::admin::message::{CreateKey, CreatedKey, ExistingKey, Key, Keys, UpdateKey};
 use crate::cli::https::AdminClient;
 use crate::cli::output;
 use crate::percent::segment;
@@ -35,6 +35,9 @@ pub enum KeyCommand {
         /// When the key ends: a time from now (`12h`, `90d`) or a date (`2030-01-31`: the end of that day in UTC)
         #[arg(long, value_name = "WHEN", value_parser = parse_end)]
         expires: Option<u64>,
+        /// Take over a key that programs have already; its secret key is read from standard input
+        #[arg(long, value_name = "ACCESS_KEY")]
+        existing: Option<String>,
     },
     /// List the access keys of a user, without their secret keys
     List { user: String },
@@ -48,13 +51,19 @@ pub enum KeyCommand {
 
 pub async fn run(client: &AdminClient, command: KeyCommand, json: bool) -> Result<()> {
     match command {
-        KeyCommand::Create { user, description, buckets, prefix, read_only, policy, expires: expires_ms } => {
+        KeyCommand::Create { user, description, buckets, prefix, read_only, policy, expires: expires_ms, existing } => {
             let path = format!("/users/{}/keys", segment(&user));
+            let existing = existing.map(read_secret).transpose()?;
+            let is_new = existing.is_none();
             let policy = policy.map(|file| read_policy(&file)).transpose()?;
-            let key = CreateKey { description, buckets, prefix, read_only, policy, expires_ms };
+            let key =
+                CreateKey { description, buckets, prefix, read_only, policy, expires_ms, iam_user: None, existing };
             let created: CreatedKey = client.post(&path, &key).await?;
             if json {
                 return output::print_json(&created);
+            }
+            if !is_new {
+                return output::done(json, &format!("{user} now has the access key {}.", created.access_key));
             }
             println!("access key  {}\nsecret key  {}\n", created.access_key, created.secret_key);
             println!("Save the secret key now. It cannot be shown again.");
@@ -91,6 +100,12 @@ pub async fn run(client: &AdminClient, command: KeyCommand, json: bool) -> Resul
 }
 
 /// Returns the document as text. Editors of some systems put a byte order mark in front.
+fn read_secret(access_key: String) -> Result<ExistingKey> {
+    let mut line = String::new();
+    std::io::stdin().read_line(&mut line).context("cannot read the secret key from standard input")?;
+    Ok(ExistingKey { access_key, secret_key: line.trim_start_matches('\u{feff}').trim().to_owned() })
+}
+
 fn read_policy(file: &Path) -> Result<String> {
     let text = match file.as_os_str() == "-" {
         true => std::io::read_to_string(std::io::stdin()).context("cannot read the policy from standard input")?,

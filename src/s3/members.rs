@@ -147,6 +147,8 @@ pub const HEADERS: &[Row] = &[
     (&[DeleteObject, DeleteObjects, PutBucketVersioning], "x-amz-mfa", Harmless("no bucket can ask for it")),
     (LISTINGS, "x-amz-optional-object-attributes", Harmless("no object has any of them")),
     (&[DeleteObject], "x-minio-force-delete", Only(&["false"])),
+    (&[PutObject, CreateMultipartUpload, DeleteObject], "x-amz-onggi-origin", Done),
+    (&[], "x-amz-onggi-origin", Refused),
     // Buckets.
     (&[DeleteBucket], "x-minio-force-delete", Done),
     (&[CreateBucket], "x-amz-bucket-object-lock-enabled", Done),

@@ -42,6 +42,22 @@ pub struct KeyPair {
     pub secret: Secret,
 }
 
+#[derive(Clone, Copy, Debug)]
+pub enum KeyPart {
+    AccessKey,
+    Secret,
+}
+
+impl KeyPart {
+    /// Says what is wrong, with these names for the two parts.
+    pub fn problem(self, access_key: &str, secret: &str) -> String {
+        match self {
+            Self::AccessKey => format!("{access_key} must have 3 to 128 letters, digits or -_.+=@"),
+            Self::Secret => format!("{secret} must have 8 to 128 printable ASCII characters without spaces"),
+        }
+    }
+}
+
 const UPPER: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 
 /// Returns an id in the form of AWS.
@@ -50,6 +66,18 @@ pub(super) fn iam_id(prefix: &str) -> String {
 }
 
 impl KeyPair {
+    /// Takes a key that an operator has chosen, or says what is wrong with it.
+    pub fn chosen(access_key: String, secret: String) -> Result<Self, KeyPart> {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.+=@".contains(c);
+        if !(3..=128).contains(&access_key.len()) || !access_key.chars().all(is_allowed) {
+            return Err(KeyPart::AccessKey);
+        }
+        if !(8..=128).contains(&secret.len()) || !secret.chars().all(|c| c.is_ascii_graphic()) {
+            return Err(KeyPart::Secret);
+        }
+        Ok(Self { access_key, secret: Secret::new(secret) })
+    }
+
     pub fn generate() -> Self {
         const MIXED: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
         Self { access_key: format!("OG{}", text(UPPER, 18)), secret: Secret::new(text(MIXED, 40)) }

@@ -173,8 +173,7 @@ impl IdentityService {
     /// Creates an access key, whose secret cannot be shown again.
     pub async fn create_access_key(&self, user: UserId, description: &str) -> Result<KeyPair> {
         let pair = KeyPair::generate();
-        let key = self.sealed(user, &pair, description)?;
-        self.commit(SystemChange::CreateAccessKey { key }).await?;
+        self.add_key(user, &pair, description, None, None).await?;
         Ok(pair)
     }
 

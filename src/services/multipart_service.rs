@@ -10,6 +10,7 @@ use onggi_cluster::metadata::acl::Acl;
 use onggi_cluster::metadata::bucket::BucketRecord;
 use onggi_cluster::metadata::lifecycle;
 use onggi_cluster::metadata::object::command::WriteCondition;
+use onggi_cluster::metadata::object::import::Origin;
 use onggi_cluster::metadata::object::lock::ObjectLock;
 use onggi_cluster::metadata::object::{
     Checksum, ChecksumAlgorithm, ChecksumType, ObjectHeaders, Pairs, StorageClass, VersionOptions,
@@ -61,6 +62,8 @@ pub struct CreateOptions {
     /// A key of the client must come with each part, too.
     pub encryption: Encryption,
     pub storage_class: StorageClass,
+    /// Set if the object is imported. It then has no lock.
+    pub origin: Option<Origin>,
 }
 
 /// An upload that was begun.
@@ -124,17 +127,21 @@ impl MultipartService {
         if bucket_view::is_drive(&in_bucket.bucket) {
             // Refuse an invalid key before the data is sent.
             DriveKey::parse(target.key.as_str())?;
+            if options.origin.is_some() {
+                return Err(Error::Refused(Refusal::WrongBucketKind));
+            }
         }
         self.data.check_room(in_bucket.owner)?;
         let rules = in_bucket.found.unwrap_or_default();
         let expiry = rules.upload_expiry(target.key.as_str(), fresh::unix_ms()).map(Expiry::from);
         let (bucket, upload, key) = (in_bucket.bucket.id, fresh::upload_id(), target.key.into_string());
-        let CreateOptions { headers, tags, checksum, lock, initiator, acl, encryption, storage_class } = options;
+        let CreateOptions { headers, tags, checksum, lock, initiator, acl, encryption, storage_class, origin } =
+            options;
         let encryption = match encryption.in_bucket(&in_bucket.bucket) {
             Encryption::None if self.data.encrypts_all() => Encryption::Cluster,
             encryption => encryption,
         };
-        let mut of_version = VersionOptions { acl, storage_class, ..VersionOptions::default() };
+        let mut of_version = VersionOptions { acl, storage_class, origin, ..VersionOptions::default() };
         let place = Place { user: principal.user, bucket: &in_bucket.bucket };
         self.encryption.begin(&encryption, place, &mut of_version).await?;
         let is_encrypted = encryption == Encryption::Cluster;

@@ -16,7 +16,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 DEBIAN_PACKAGES = ["rclone", "restic"]
-CONDA_PACKAGES = ["opentofu", "vault"]
+CONDA_PACKAGES = ["minio-server", "opentofu", "vault"]
 
 
 class InstallError(Exception):

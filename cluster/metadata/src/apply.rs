@@ -237,6 +237,9 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
             object::apply::put_object(draft, owner, *event, put, options)
         }
         OwnerChange::CopyObjectWith { options, copy } => object::apply::copy_object(draft, owner, copy, options),
+        OwnerChange::ImportMarker { bucket, key, origin } => {
+            object::import::import_marker(draft, owner, *bucket, key, *origin)
+        }
         OwnerChange::SetObjectAcl { bucket, key, version, acl } => {
             acl::set_object_acl(draft, owner, *bucket, key, *version, acl.as_ref())
         }

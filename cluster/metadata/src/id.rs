@@ -146,6 +146,10 @@ impl VersionId {
         (u128::from_be_bytes(self.0) >> 64) as u64
     }
 
+    pub fn random(self) -> u64 {
+        u128::from_be_bytes(self.0) as u64
+    }
+
     /// Returns the version ID of a file's revision: S3 clients see revisions as versions.
     pub fn of_revision(rev: u64, entry: EntryId) -> Self {
         Self::new(rev, entry.0)

@@ -233,6 +233,7 @@ static TABLE: &[Row] = &[
             "CreateUploadBy.key",
             "CreateUploadWith.key",
             "SetObjectAcl.key",
+            "ImportMarker.key",
             "PutPart.key",
             "PutSealedPart.key",
             "CompleteUpload.key",

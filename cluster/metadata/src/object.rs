@@ -3,6 +3,7 @@
 pub mod apply;
 pub mod checksum;
 pub mod command;
+pub mod import;
 pub mod lock;
 pub mod query;
 pub(crate) mod references;
@@ -13,6 +14,7 @@ use crate::acl::Acl;
 use crate::field::{Field, Record};
 use crate::id::{BlobId, BucketId, UploadId, VersionId};
 use crate::named_key::SealedKey;
+use crate::object::import::Origin;
 use crate::object::lock::ObjectLock;
 use crate::outcome::ObjectWritten;
 use crate::replication::Replication;
@@ -45,6 +47,8 @@ pub struct VersionOptions {
     /// Set if the version is encrypted under a named key.
     pub sealed_key: Option<SealedKey>,
     pub storage_class: StorageClass,
+    /// Set while an imported version is on its way, and no longer in its record.
+    pub origin: Option<Origin>,
 }
 
 /// Tells whether a client has the key with which it encrypted an object (SSE-C). The key itself is stored nowhere.

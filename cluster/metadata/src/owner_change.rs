@@ -9,6 +9,7 @@ use crate::lifecycle::{ExpireVersions, SetLifecycle};
 use crate::named_key::SealedKey;
 use crate::notification::{EventKind, SetNotifications, SettleEvents};
 use crate::object::command::{CopyObject, DeleteObject, PutObject, VersionSelector, WriteCondition};
+use crate::object::import::Origin;
 use crate::object::lock::{ObjectLock, Retention};
 use crate::object::{ChecksumAlgorithm, ChecksumType, ObjectHeaders, Pairs, VersionOptions};
 use crate::region::MirrorBucket;
@@ -47,6 +48,9 @@ pub enum OwnerChange {
     /// `None`: the version belongs to the owner of the bucket and is private.
     #[tag(85)]
     SetObjectAcl { bucket: BucketId, key: String, version: VersionId, acl: Option<Acl> },
+    /// A delete marker of another store. Its objects have their origin in their options.
+    #[tag(93)]
+    ImportMarker { bucket: BucketId, key: String, origin: Origin },
     #[tag(8)]
     RenameObject {
         bucket: BucketId,

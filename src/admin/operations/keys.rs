@@ -4,15 +4,16 @@ use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use bytes::Bytes;
 use http::StatusCode;
+use onggi_cluster::metadata::account::iam::KeyRights;
 use onggi_cluster::metadata::limits;
 
 use crate::admin::AdminApi;
 use crate::admin::error::{AdminError, Result};
 use crate::admin::message::{CreateKey, CreatedKey, Key, Keys, UpdateKey};
 use crate::admin::operations::wire;
-use crate::services::Principal;
 use crate::services::identity_service::KeyTerms;
 use crate::services::key_limits::Reach;
+use crate::services::{KeyPair, Principal};
 
 const DESCRIPTION_BYTES_MAX: usize = limits::DESCRIPTION_BYTES;
 
@@ -21,18 +22,23 @@ pub async fn create_key(
     Path(name): Path<String>,
     body: Bytes,
 ) -> Result<Json<CreatedKey>> {
-    let CreateKey { description, buckets, prefix, read_only, policy, expires_ms } = wire::parse(&body)?;
+    let CreateKey { description, buckets, prefix, read_only, policy, expires_ms, iam_user, existing } =
+        wire::parse(&body)?;
     if description.len() > DESCRIPTION_BYTES_MAX || description.chars().any(char::is_control) {
         let message = format!("the description must be at most {DESCRIPTION_BYTES_MAX} bytes of plain text");
         return Err(AdminError::invalid(message));
     }
     let user = api.services.identity.user_by_name(&name).await?.id;
-    let terms = KeyTerms::choose(&Reach::new(&buckets, prefix, read_only)?, policy, expires_ms)
-        .map_err(|problem| AdminError::invalid(problem.to_owned()))?;
-    let pair = match terms {
-        Some(terms) => api.services.identity.create_limited_key(user, &description, terms).await?,
-        None => api.services.identity.create_access_key(user, &description).await?,
-    };
+    let reach = Reach::new(&buckets, prefix, read_only)?;
+    if iam_user.is_some() && (policy.is_some() || reach != Reach::default()) {
+        return Err(AdminError::invalid("the key of an IAM user has no limits of its own".into()));
+    }
+    let terms =
+        KeyTerms::choose(&reach, policy, expires_ms).map_err(|problem| AdminError::invalid(problem.to_owned()))?;
+    let rights = iam_user.map(KeyRights::IamUser).or(terms.map(|terms| KeyRights::Policy(terms.policy)));
+    let pair = existing.map_or_else(|| Ok(KeyPair::generate()), |key| KeyPair::chosen(key.access_key, key.secret_key));
+    let pair = pair.map_err(|part| AdminError::invalid(part.problem("the access key", "the secret key")))?;
+    api.services.identity.add_key(user, &pair, &description, rights, expires_ms).await?;
     Ok(Json(CreatedKey { user: name, access_key: pair.access_key, secret_key: pair.secret.expose().to_string() }))
 }
 

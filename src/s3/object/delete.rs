@@ -9,6 +9,7 @@ use crate::s3::conditional::{self, if_match};
 use crate::s3::error::{Result, S3Error};
 use crate::s3::guests;
 use crate::s3::members::Document;
+use crate::s3::object::origin;
 use crate::s3::object_lock::{self, bypasses_governance};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
@@ -112,6 +113,10 @@ pub async fn delete_object(services: &Services, request: Request) -> Result<Repl
         return Err(S3Error::header_not_implemented("x-minio-force-delete"));
     }
     let target = request.object()?;
+    if let Some(origin) = origin::of_request(&request)? {
+        services.objects.import_marker(&request.principal, target, origin).await?;
+        return Ok(reply::empty(StatusCode::NO_CONTENT));
+    }
     let deletion = Deletion {
         key: target.key,
         version: request.version()?,

@@ -12,6 +12,7 @@ use crate::s3::error::{ErrorCode, Result, S3Error};
 use crate::s3::headers::storage_class_name;
 use crate::s3::listing::{self, ENTRIES_MAX};
 use crate::s3::members::Document;
+use crate::s3::object::origin;
 use crate::s3::reply::{self, Reply, write_new_version, write_part_checksum};
 use crate::s3::request::Request;
 use crate::s3::request_body::DocumentProof;
@@ -175,6 +176,7 @@ pub async fn create_multipart_upload(services: &Services, request: Request) -> R
             .await?,
         encryption: encryption::of_new_object(&request)?,
         storage_class: headers::storage_class(&request.headers),
+        origin: origin::of_request(&request)?,
     };
     let bound = options.checksum;
     let begun = services.multipart.create(&request.principal, target.clone(), options).await?;

@@ -20,6 +20,7 @@ use crate::s3::checksum::request::{BodyChecksum, content_md5};
 use crate::s3::error::{ErrorCode, Result, S3Error};
 use crate::s3::headers::{object_headers, storage_class};
 use crate::s3::object::copy::form_uploaded;
+use crate::s3::object::origin;
 use crate::s3::object::tagging::check_object_tags;
 use crate::s3::reply::{self, Reply};
 use crate::s3::request_body::{Incoming, UPLOAD_BYTES_MAX, checksum_claim};
@@ -76,6 +77,7 @@ pub async fn post_object(
         event: EventKind::Post,
         encryption: encryption::asked(&headers, sender.origin)?,
         storage_class: storage_class(&headers),
+        origin: origin::refuse(&headers)?,
     };
     let route = Route {
         operation: Operation::PutObject,

@@ -6,7 +6,7 @@ use onggi_cluster::metadata::notification::EventKind;
 
 use crate::s3::bucket::{acl, encryption, lifecycle};
 use crate::s3::error::{Result, S3Error};
-use crate::s3::object::copy;
+use crate::s3::object::{copy, origin};
 use crate::s3::reply::{self, Reply};
 use crate::s3::request::Request;
 use crate::s3::{conditional, guests, headers, object_lock};
@@ -27,6 +27,7 @@ pub async fn put_object(services: &Services, request: Request) -> Result<Reply> 
         event: EventKind::Put,
         encryption: encryption::of_new_object(&request)?,
         storage_class: headers::storage_class(&request.headers),
+        origin: origin::of_request(&request)?,
     };
     let body = request.body.into_upload(&request.headers)?;
     let written = services.objects.put(&request.principal, target, options, body).await?;

@@ -65,7 +65,8 @@ pub fn malformed() -> S3Error {
     ErrorCode::MalformedXML.into()
 }
 
-fn parse_tree(text: &str) -> Result<Element> {
+/// Parses any document, such as the response of another store.
+pub fn parse_tree(text: &str) -> Result<Element> {
     let mut reader = Reader::from_str(text);
     let mut elements = 0;
     // An artificial parent of the root element.

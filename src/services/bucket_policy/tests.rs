@@ -401,12 +401,12 @@ fn what_is_not_enforced_is_refused() {
             Malformed("Invalid variable in policy: aws:username, none")
         {"Condition":{"StringEquals":{"aws:userid":"a"}}}
             NotEnforced("The condition key aws:userid in a bucket policy")
-        {"Condition":{"StringEquals":{"s3:ExistingObjectTag/a":"b"}}}
-            NotEnforced("The condition key s3:ExistingObjectTag/a in a bucket policy")
+        {"Action":"s3:DeleteObject","Condition":{"StringEquals":{"s3:ExistingObjectTag/a":"b"}}}
+            NotEnforced("The condition key s3:existingobjecttag/a for writing, renaming or deleting an object")
         {"Condition":{"StringEquals":{"s3:RequestObjectTag/a":"b"}}}
             NotEnforced("The condition key s3:requestobjecttag/a for other actions than s3:PutObject")
-        {"Condition":{"BinaryEquals":{"aws:username":"YQ=="}}}
-            NotEnforced("The condition BinaryEquals on aws:username in a bucket policy")
+        {"Condition":{"BinaryEquals":{"aws:username":"no Base64"}}}
+            Malformed("Invalid Base64 of a text")
         {"Condition":{"NullIfExists":{"aws:username":"true"}}}
             NotEnforced("The condition NullIfExists on aws:username in a bucket policy")
         {"Condition":{"Null":{"aws:username":"perhaps"}}}

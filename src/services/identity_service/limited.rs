@@ -148,27 +148,36 @@ const ALL_RIGHTS: &str = r#"{"Statement":[{"Effect":"Allow","Action":"*","Resour
 impl IdentityService {
     /// Creates an access key that may do what the policy allows. Its secret cannot be shown again.
     pub async fn create_limited_key(&self, user: UserId, description: &str, terms: KeyTerms) -> Result<KeyPair> {
-        Policy::parse_of_identity(&terms.policy)?;
-        self.create_with(user, description, KeyRights::Policy(terms.policy), terms.expires_ms).await
+        let pair = KeyPair::generate();
+        self.add_key(user, &pair, description, Some(KeyRights::Policy(terms.policy)), terms.expires_ms).await?;
+        Ok(pair)
     }
 
     /// Creates an access key of an IAM user.
     pub async fn create_iam_key(&self, account: UserId, iam_user: &str) -> Result<KeyPair> {
-        self.create_with(account, "", KeyRights::IamUser(iam_user.to_owned()), None).await
+        let pair = KeyPair::generate();
+        self.add_key(account, &pair, "", Some(KeyRights::IamUser(iam_user.to_owned())), None).await?;
+        Ok(pair)
     }
 
-    async fn create_with(
+    /// Without `rights`, the key has all of its user's, and no end.
+    pub async fn add_key(
         &self,
         user: UserId,
+        pair: &KeyPair,
         description: &str,
-        rights: KeyRights,
+        rights: Option<KeyRights>,
         expires_ms: Option<u64>,
-    ) -> Result<KeyPair> {
+    ) -> Result<()> {
+        let key = self.sealed(user, pair, description)?;
+        let Some(rights) = rights else { return self.commit(SystemChange::CreateAccessKey { key }).await.map(drop) };
+        if let KeyRights::Policy(policy) = &rights {
+            Policy::parse_of_identity(policy)?;
+        }
         self.metadata.require_level(Level(2)).await?;
-        let pair = KeyPair::generate();
-        let key = LimitedKeyRecord { key: self.sealed(user, &pair, description)?, rights, expires_ms };
-        self.commit(SystemChange::CreateLimitedKey { key }).await?;
-        Ok(pair)
+        self.commit(SystemChange::CreateLimitedKey { key: LimitedKeyRecord { key, rights, expires_ms } })
+            .await
+            .map(drop)
     }
 
     pub async fn iam_user(&self, account: UserId, name: &str) -> Result<IamUserRecord> {

@@ -3,6 +3,7 @@
 //! Invariant: `object` holds the latest version unless that is a delete marker; `version` holds all others; a row in
 //! `null_version` says that the null version is in `version`, and under which id.
 
+use crate::apply::Decision;
 use crate::bucket::Versioning;
 use crate::bucket::draft::{BucketDraft, signed};
 use crate::error::{Error, ErrorKind, Result};
@@ -41,9 +42,13 @@ impl BucketDraft<'_, '_> {
         event: EventKind,
         key: &str,
         object: ObjectRecord,
-        access: Access,
+        mut access: Access,
         random: u64,
-    ) -> Result<ObjectWritten> {
+    ) -> Decision<ObjectWritten> {
+        let is_versioned = self.record.versioning != Versioning::Never;
+        if let Some(origin) = access.options.origin.take() {
+            return Ok(written(&self.import(key, VersionKind::Object(object), access.options, origin)?, is_versioned)?);
+        }
         let is_null = self.record.versioning != Versioning::Enabled;
         self.make_room(key, is_null)?;
         let mut record = VersionRecord {
@@ -60,7 +65,7 @@ impl BucketDraft<'_, '_> {
         self.change.objects += 1;
         self.draft.put(self.space.object(key), &record);
         self.tell(event, key, Some(&record))?;
-        written(&record, self.record.versioning != Versioning::Never)
+        Ok(written(&record, is_versioned)?)
     }
 
     /// A delete that names no version.

@@ -1,0 +1,75 @@
+//! Import: a version of another store gets the time and the place that it had there (docs/from-minio.md).
+//! Invariant: an import never replaces a version, except an older null version. It gets no default retention, and is not
+//! reported to notification targets.
+
+use crate::apply::{Decision, Draft};
+use crate::bucket::Versioning;
+use crate::bucket::draft::BucketDraft;
+use crate::field::Field;
+use crate::id::{BucketId, OwnerKey, VersionId};
+use crate::notification::NotificationRecord;
+use crate::object::command::VersionSelector;
+use crate::object::lock::ObjectLock;
+use crate::object::{VersionKind, VersionOptions, VersionRecord, query};
+use crate::outcome::{Outcome, Refusal};
+use crate::replication::Replication;
+use crate::replication::apply::outbox::Row;
+
+/// When a version was written in another store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub struct Origin {
+    /// Orders the versions of a key. The service has checked that its clock is not ahead.
+    pub version: VersionId,
+    pub modified_ms: u64,
+    pub is_null: bool,
+}
+
+pub(crate) fn import_marker(
+    draft: &mut Draft<'_>,
+    owner: OwnerKey,
+    bucket: BucketId,
+    key: &str,
+    origin: Origin,
+) -> Decision<Outcome> {
+    let mut bucket = BucketDraft::open_objects(draft, owner, bucket)?;
+    if bucket.record.versioning == Versioning::Never {
+        return Err(Refusal::NotVersioned.into());
+    }
+    bucket.import(key, VersionKind::DeleteMarker, VersionOptions::default(), origin)?;
+    bucket.close(None)?;
+    Ok(Outcome::Done)
+}
+
+impl BucketDraft<'_, '_> {
+    /// Refused with `PreconditionFailed` if the version is here already, or a later null version.
+    pub(crate) fn import(
+        &mut self,
+        key: &str,
+        kind: VersionKind,
+        options: VersionOptions,
+        Origin { version, modified_ms, is_null }: Origin,
+    ) -> Decision<VersionRecord> {
+        let is_null = is_null || self.record.versioning == Versioning::Never;
+        let find = |selector| query::version(self.draft.view(), self.space.owner, self.space.bucket, key, selector);
+        let null = if is_null { find(VersionSelector::Null)? } else { None };
+        if find(VersionSelector::Id(version))?.is_some()
+            || null.as_ref().is_some_and(|(null, _)| null.modified_ms > modified_ms)
+        {
+            return Err(Refusal::PreconditionFailed.into());
+        }
+        if null.is_some() {
+            self.notifications = NotificationRecord::default();
+            self.remove_version(key, VersionSelector::Null, false)??;
+        }
+        self.draft.has_seen(version.clock());
+        let (replication, lock) = (Replication::default(), ObjectLock::NONE);
+        let mut record = VersionRecord { version, is_null, modified_ms, kind, replication, lock, options };
+        if let Some(rules) = self.rules.as_ref().filter(|_| !is_null) {
+            // The rows of the outbox are in the order of their arrival, and each has a clock of its own.
+            let (wanted, clock) = (rules.wanted_at(key, &record.kind), self.draft.next_clock());
+            self.enqueue(key, &mut record, &wanted, Row::of_version(clock))?;
+        }
+        self.insert(key, &record)?;
+        Ok(record)
+    }
+}

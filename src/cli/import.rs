@@ -1,0 +1,213 @@
+//! `onggi admin import`: copies the buckets of another S3 store (docs/from-minio.md).
+//! Owns: the order of the steps, the settings of buckets, and what is missing or too much in a key.
+//! Invariant: it keeps no state and only reads the source, so a run can end anywhere and be repeated.
+
+mod listing;
+mod report;
+mod store;
+mod users;
+mod version;
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use clap::Args;
+use futures::{TryStreamExt, stream};
+use http::Method;
+
+use crate::cli::admin::ConnectionArguments;
+use crate::cli::https::{AdminClient, authority};
+use crate::cli::import::listing::{Entry, Listing, NULL, Pair, pair_up};
+use crate::cli::import::report::Report;
+use crate::cli::import::store::{Call, Store, has_code, unless_missing};
+use crate::cli::import::version::Version;
+use crate::s3::xml::writer::XmlWriter;
+use crate::services::{KeyPair, Secret};
+
+/// Settings whose documents are passed on as they are. The first is needed before the objects.
+const SETTINGS: [&str; 6] = ["encryption", "object-lock", "tagging", "cors", "website", "policy"];
+
+/// The key of the source is read from FROM_ACCESS_KEY and FROM_SECRET_KEY. The buckets belong to the user whose key runs
+/// the command.
+#[derive(Debug, Args)]
+pub struct ImportArguments {
+    /// S3 address of the other store
+    #[arg(value_name = "URL")]
+    from: String,
+    /// Region of the other store
+    #[arg(long, value_name = "NAME", default_value = "us-east-1")]
+    from_region: String,
+    /// PEM file with a certificate authority to trust for the other store
+    #[arg(long, value_name = "FILE")]
+    from_ca: Option<PathBuf>,
+    /// S3 address of this cluster
+    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:9000")]
+    to: String,
+    /// Its `s3.region`, if that is set
+    #[arg(long, value_name = "NAME", default_value = "us-east-1")]
+    to_region: String,
+    /// Only this bucket; can be repeated
+    #[arg(long = "bucket", value_name = "NAME")]
+    buckets: Vec<String>,
+    /// Delete the versions that the other store does not have, also those that were written here
+    #[arg(long)]
+    delete: bool,
+    /// Also read what is here already from both stores, compare it, and take over changed tags
+    #[arg(long)]
+    check: bool,
+    /// Also copy lifecycle rules; only in the last run, or they could hide versions that are still to come
+    #[arg(long)]
+    with_lifecycle: bool,
+    /// Also copy MinIO's users, groups, policies and access keys
+    #[arg(long)]
+    with_users: bool,
+    /// Keys that are copied at once
+    #[arg(long, value_name = "NUMBER", default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=256))]
+    jobs: u16,
+}
+
+struct Import {
+    from: Store,
+    to: Store,
+    arguments: ImportArguments,
+    report: Report,
+}
+
+/// A bucket of the source.
+#[derive(Clone, Copy)]
+struct Bucket<'a> {
+    name: &'a str,
+    has_versions: bool,
+    has_locks: bool,
+}
+
+pub async fn run(admin: &AdminClient, connection: &ConnectionArguments, arguments: ImportArguments) -> Result<()> {
+    let variable = |name: &str| std::env::var(name).map_err(|_| anyhow!("set {name} to the key of the other store"));
+    let keys = KeyPair { access_key: variable("FROM_ACCESS_KEY")?, secret: Secret::new(variable("FROM_SECRET_KEY")?) };
+    let from = Store::new(&arguments.from, &arguments.from_region, keys, arguments.from_ca.as_deref())?;
+    let own_ca = authority(connection.ca.clone(), &connection.data_dir);
+    let to = Store::new(&arguments.to, &arguments.to_region, admin.credentials.clone(), own_ca.as_deref())?;
+    ensure!(from.endpoint != to.endpoint, "{} is both stores: name this cluster with --to", to.endpoint);
+    // Another store would take the versions without their origin.
+    let owner =
+        users::Owner::of(&to).await.with_context(|| format!("--to: cannot use {} as this cluster", to.endpoint))?;
+    let import = Import { from, to, arguments, report: Report::default() };
+    for name in import.bucket_names().await? {
+        import.report.settle(&name, import.bucket(&name).await)?;
+    }
+    if import.arguments.with_users {
+        import.report.settle("users", users::import(&import, admin, &owner).await)?;
+    }
+    import.report.end(connection.json)
+}
+
+impl Import {
+    async fn bucket_names(&self) -> Result<Vec<String>> {
+        if !self.arguments.buckets.is_empty() {
+            return Ok(self.arguments.buckets.clone());
+        }
+        let listed = self.from.document(Call::new(Method::GET, "/")).await.context("cannot list the buckets")?;
+        let buckets = listed.children("Buckets").flat_map(|buckets| buckets.children("Bucket"));
+        Ok(buckets.filter_map(|bucket| bucket.text("Name")).map(str::to_owned).collect())
+    }
+
+    async fn bucket(&self, name: &str) -> Result<()> {
+        let get = |setting| Call::bucket(Method::GET, name).query(setting, "");
+        let versioning = self.from.document(get("versioning")).await?;
+        let status = versioning.text("Status").filter(|status| !status.is_empty());
+        let lock = unless_missing(self.from.document(get("object-lock")).await)?;
+        let has_locks = lock.is_some_and(|lock| lock.text("ObjectLockEnabled") == Some("Enabled"));
+        let create = Call::bucket(Method::PUT, name).header("x-amz-bucket-object-lock-enabled", has_locks.to_string());
+        match self.to.bytes(create).await {
+            Err(error) if !has_code(&error, "BucketAlreadyOwnedByYou") => return Err(error),
+            _ => {}
+        }
+        if let Some(status) = status {
+            let document = XmlWriter::root("VersioningConfiguration", |xml| xml.text("Status", status));
+            self.to.bytes(Call::bucket(Method::PUT, name).query("versioning", "").body(document)).await?;
+        }
+        let ([encryption, others @ ..], failed_before) = (SETTINGS, self.report.failed());
+        self.setting(name, encryption).await.context("its encryption")?;
+        self.objects(Bucket { name, has_versions: status.is_some(), has_locks }).await?;
+        let others = others.into_iter().filter(|setting| has_locks || *setting != "object-lock");
+        // They would delete an old version whose lock or tags are missing.
+        let takes_rules = self.arguments.with_lifecycle && self.report.failed() == failed_before;
+        for setting in others.chain(takes_rules.then_some("lifecycle")) {
+            self.report.settle(&format!("{name}: {setting}"), self.setting(name, setting).await)?;
+        }
+        let left_out = [
+            ("notification", "its notifications are left out: add their targets, and set them again"),
+            ("replication", "its replication rules are left out"),
+            ("lifecycle", "its lifecycle rules wait for a run with --with-lifecycle and no failure"),
+        ];
+        for (setting, note) in left_out {
+            let is_set = self.from.document(get(setting)).await.is_ok_and(|document| !document.children.is_empty());
+            if is_set && !(setting == "lifecycle" && takes_rules) {
+                self.report.note(name, note);
+            }
+        }
+        Ok(())
+    }
+
+    async fn setting(&self, bucket: &str, setting: &str) -> Result<()> {
+        let call = |method| Call::bucket(method, bucket).query(setting, "");
+        match unless_missing(self.from.bytes(call(Method::GET)).await)? {
+            Some(document) => self.to.bytes(call(Method::PUT).body(document)).await.map(drop),
+            // A bucket that is no longer public there must not stay so here.
+            None if self.arguments.delete && setting != "object-lock" => {
+                self.to.bytes(call(Method::DELETE)).await.map(drop)
+            }
+            None => {
+                if setting == "policy" && self.to.bytes(call(Method::GET)).await.is_ok() {
+                    self.report.note(bucket, "it has a policy only here, which --delete removes");
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Goes through both listings side by side.
+    async fn objects(&self, bucket: Bucket<'_>) -> Result<()> {
+        let listings =
+            (Listing::new(&self.from, bucket.name, bucket.has_versions), Listing::new(&self.to, bucket.name, true));
+        let keys = stream::try_unfold(listings, async |(mut there, mut here)| {
+            let Some(key) = there.peek().await?.into_iter().chain(here.peek().await?).min() else {
+                return anyhow::Ok(None);
+            };
+            let versions = (there.take(&key).await?, here.take(&key).await?);
+            Ok(Some(((key, versions), (there, here))))
+        });
+        keys.try_for_each_concurrent(usize::from(self.arguments.jobs), |(key, (there, here))| async move {
+            let outcome = self.key(bucket, &key, there, here).await;
+            self.report.settle(&format!("{}/{key}", bucket.name), outcome)
+        })
+        .await
+    }
+
+    /// `there` and `here` are the versions of the key in the two stores, the oldest first. One that fails does not keep the
+    /// others back.
+    async fn key(&self, bucket: Bucket<'_>, key: &str, mut there: Vec<Entry>, here: Vec<Entry>) -> Result<()> {
+        let latest = there.last().filter(|latest| latest.id != NULL);
+        ensure!(latest.is_none() || latest != here.last(), "both addresses lead to the same store");
+        if self.arguments.delete && !pair_up(&there, &here).1.is_empty() {
+            // Nothing is deleted because a listing was in an unusual order.
+            there = Listing::new(&self.from, bucket.name, bucket.has_versions).only(key).await?;
+        }
+        let ((pairs, surplus), mut outcome) = (pair_up(&there, &here), Ok(()));
+        for Pair { entry, origin, is_here, may_be_here } in pairs {
+            let version = Version { import: self, bucket, entry, origin };
+            outcome = outcome.and(if is_here { version.follow().await } else { version.copy(may_be_here).await });
+        }
+        // Until its successor is here, an old version may be the only one.
+        outcome?;
+        for entry in surplus {
+            if self.arguments.delete {
+                self.to.bytes(Call::object(Method::DELETE, bucket.name, key).query("versionId", &entry.id)).await?;
+                self.report.count(|counts| counts.deleted += 1);
+            } else {
+                self.report.count(|counts| counts.only_here += 1);
+            }
+        }
+        Ok(())
+    }
+}
