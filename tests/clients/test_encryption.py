@@ -3,7 +3,6 @@
 import io
 import os
 from pathlib import Path
-import os
 
 import pytest
 import requests
