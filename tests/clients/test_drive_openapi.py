@@ -6,6 +6,7 @@ import json
 import os
 import re
 import subprocess
+from contextlib import ExitStack
 from pathlib import Path
 from urllib.parse import parse_qsl, urlsplit
 
@@ -16,6 +17,7 @@ from openapi_spec_validator import validate
 from contract import Contract
 from drive_user import PASSWORD, sign_up
 from payload import MIB, payload
+from test_single_sign_on import Company
 
 
 @pytest.fixture(scope="module")
@@ -74,7 +76,14 @@ def test_whoever_shows_nothing_comes_in_only_where_it_says_so(document, api):
             assert is_refused == needs_proof, f"{method} {path}: {answer.status_code} {answer.text}"
 
 
-def test_sign_in(api):
+@pytest.fixture
+def company(tmp_path):
+    with ExitStack() as stack:
+        yield Company(tmp_path, stack, claims_in_token=True)
+
+
+def test_sign_in(document, company):
+    api = Contract(document, sign_up(Path(os.environ["ONGGI_BIN"]), company.server, "carla"))
     form = {"grant_type": "password", "username": "carla", "password": PASSWORD, "client_id": "contract"}
     tokens = api.ask("post", "/oauth2/token", token=None, data=form).json()
     assert api.ask("post", "/oauth2/token", token=None, data=form | {"password": "x"}).status_code == 400
@@ -91,6 +100,12 @@ def test_sign_in(api):
     code = re.search(r"[?&]code=([^&]+)", let_in.headers["Location"])[1]
     redeem = {"grant_type": "authorization_code", "code": code, "code_verifier": verifier, "client_id": "contract"}
     api.ask("post", "/oauth2/token", token=None, data=redeem | {"redirect_uri": asked["redirect_uri"]})
+
+    company.provider.hire("dora")
+    api.ask("get", "/oauth2/provider", token=None)
+    begun = api.ask("get", "/oauth2/provider/sign-in", token=None, params={"next": "/"})
+    back = dict(parse_qsl(urlsplit(company.provider.visit(company.browser(), begun.headers["Location"], "dora")).query))
+    api.ask("get", "/oauth2/provider/callback", token=None, params={name: back[name] for name in ("code", "state")}, cookies=begun.cookies)
     api.covers("sign-in")
 
 
