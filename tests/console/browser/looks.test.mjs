@@ -63,3 +63,15 @@ for (const colorScheme of ['light', 'dark']) {
     await person.context.close()
   })
 }
+
+test('in the language of the browser', async () => {
+  for (const [locale, language, upload] of [['ko-KR', 'ko', '파일 업로드'], ['fi-FI', 'en', 'Upload files']]) {
+    const person = await browser.person({ ...phone, locale })
+    const { page, context, complaints } = person
+    await person.signIn(node, user)
+    await page.getByRole('button', { name: upload }).waitFor()
+    await page.getByText(language === 'ko' ? '항목 1개' : '1 item', { exact: true }).waitFor()
+    assert.deepEqual([await page.getAttribute('html', 'lang'), complaints], [language, []])
+    await context.close()
+  }
+})

@@ -19,7 +19,7 @@ export class Browser {
   /** Opens a browser context with its own cookies. */
   async person(options = {}) {
     // Without animations, because checks could run while an element is still fading in.
-    const calm = { reducedMotion: 'reduce', ignoreHTTPSErrors: true, viewport: { width: 1280, height: 800 } }
+    const calm = { locale: 'en-US', reducedMotion: 'reduce', ignoreHTTPSErrors: true, viewport: { width: 1280, height: 800 } }
     const context = await this.process.newContext({ ...calm, ...options })
     context.setDefaultTimeout(PATIENCE_MS)
     return Person.at(context)

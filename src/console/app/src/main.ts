@@ -4,7 +4,8 @@ import './style/base.css'
 import App from './App.svelte'
 import { theme } from './app/theme.svelte'
 import { listenToApps } from './upload/shared'
+import { chooseLanguage } from './words/words'
 
 theme.apply()
 listenToApps()
-mount(App, { target: document.body })
+void chooseLanguage().then(() => mount(App, { target: document.body }))

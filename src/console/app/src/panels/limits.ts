@@ -59,7 +59,7 @@ export function limitsOf(policy: string): KeyLimits | null {
   }
 }
 
-const ALL_RIGHTS = { Statement: [{ Effect: 'Allow', Action: 's3:*', Resource: '*' }] }
+const ALL_RIGHTS = { Statement: [{ Effect: 'Allow', Action: '*', Resource: '*' }] }
 const LISTING = ['s3:ListBucket', 's3:ListBucketVersions', 's3:ListBucketMultipartUploads']
 const SETTINGS = ['s3:GetBucket*', 's3:GetLifecycleConfiguration']
 const READING = ['s3:GetObject*', 's3:ListMultipartUploadParts']
@@ -80,6 +80,7 @@ function policyOf({ buckets, prefix, read_only }: KeyLimits) {
         read_only ? READING : WRITING,
         names.map((name) => `${name}/${pattern}`),
       ),
+      allow(['kms:Decrypt', 'kms:GenerateDataKey'], ['*']),
     ],
   }
 }

@@ -4,15 +4,27 @@ import { en } from './en'
 export type Word = keyof typeof en
 export type Holes = Record<string, string | number>
 
+/** A language needs every text but those for a count of one. */
+export type Table = Partial<Record<Word, string>> & Record<Exclude<Word, `${string}_one`>, string>
+
 const language = navigator.language || 'en'
+let table: Table = en
+
+/** Takes the first of the browser's languages that has a table. English also stays if that cannot be loaded. */
+export async function chooseLanguage(): Promise<void> {
+  const chosen = navigator.languages.map((tag) => tag.split('-')[0]).find((code) => code === 'en' || code === 'ko')
+  const loaded = chosen === 'ko' ? await import('./ko').catch(() => undefined) : undefined
+  if (!loaded) return
+  table = loaded.ko
+  document.documentElement.lang = 'ko'
+}
 
 /**
  * Returns a text in which `{name}` is replaced by the value `name`. If the value `count` is 1, the key with `_one` at
  * its end is used, if there is one.
  */
 export function t(word: Word, holes: Holes = {}): string {
-  const one = `${word}_one`
-  const text: string = holes.count === 1 && one in en ? en[one as Word] : en[word]
+  const text = (holes.count === 1 ? table[`${word}_one` as Word] : undefined) ?? table[word] ?? en[word]
   return text.replace(/\{(\w+)\}/g, (_, name: string) => shown(holes[name]))
 }
 
