@@ -174,6 +174,9 @@ async fn live(seed: u64, scenario: Scenario, world: &World, records: &Arc<Record
         failing_disks::check_nothing_is_damaged(world).await;
     }
     if scenario.shrinks {
+        if trouble::refill_needed_nodes(world).await {
+            invariants::converge(world).await;
+        }
         for (id, up) in world.up() {
             let safety = up.cluster.safety();
             assert!(safety.disks_may_fail > 0 && safety.units_missing == 0, "node {}: {safety:?}", id.0);

@@ -332,3 +332,17 @@ fn weigh(world: &World) {
         world.update(&through, node, NodeUpdate { weight: Some(weight), ..NodeUpdate::default() }).await;
     });
 }
+
+/// Trouble may give a node the weight 0 after `shrink` has ended, when no other one can take its shards. The status rightly
+/// asks for a node then, so the weight is given back. Returns whether that was needed.
+pub async fn refill_needed_nodes(world: &World) -> bool {
+    let (_, Up { cluster, .. }) = world.up().swap_remove(0);
+    let (placement, is_short) = (cluster.placement(), cluster.safety().units_missing > 0);
+    let emptied = placement.nodes.values().filter(|record| record.state == NodeState::Active && record.weight == 0);
+    let mut is_changed = false;
+    for record in emptied.filter(|_| is_short) {
+        let update = NodeUpdate { weight: Some(100), ..NodeUpdate::default() };
+        is_changed |= world.update(&cluster, record.node, update).await;
+    }
+    is_changed
+}
