@@ -27,11 +27,9 @@ use crate::services::{KeyPair, Secret};
 /// Settings whose documents are passed on as they are. The first is needed before the objects.
 const SETTINGS: [&str; 6] = ["encryption", "object-lock", "tagging", "cors", "website", "policy"];
 
-/// The key of the source is read from FROM_ACCESS_KEY and FROM_SECRET_KEY. The buckets belong to the user whose key runs
-/// the command.
 #[derive(Debug, Args)]
 pub struct ImportArguments {
-    /// S3 address of the other store
+    /// S3 address of the other store, whose key is read from FROM_ACCESS_KEY and FROM_SECRET_KEY
     #[arg(value_name = "URL")]
     from: String,
     /// Region of the other store
@@ -40,7 +38,7 @@ pub struct ImportArguments {
     /// PEM file with a certificate authority to trust for the other store
     #[arg(long, value_name = "FILE")]
     from_ca: Option<PathBuf>,
-    /// S3 address of this cluster
+    /// S3 address of this cluster; the buckets belong to the user whose key runs the command
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:9000")]
     to: String,
     /// Its `s3.region`, if that is set
@@ -49,7 +47,7 @@ pub struct ImportArguments {
     /// Only this bucket; can be repeated
     #[arg(long = "bucket", value_name = "NAME")]
     buckets: Vec<String>,
-    /// Delete the versions that the other store does not have, also those that were written here
+    /// Delete the versions, locks and settings that the other store does not have, also those that were written here
     #[arg(long)]
     delete: bool,
     /// Also read what is here already from both stores, compare it, and take over changed tags
