@@ -228,6 +228,7 @@ test('every form knows again what it has set', async () => {
     ['Encryption', 'Encrypt new files', true],
     ['Copies', 'Other bucket', 'photos'],
     ['Other websites (CORS)', 'Addresses of websites', 'https://a.example https://b.example'],
+    ['Website', 'Show this bucket as a website', true],
     ['Lock', 'Lock new files for days', '1'],
   ]
   for (const [title, label, wish] of wishes) {

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
-import { user } from './node.mjs'
+import { rootPassword, user } from './node.mjs'
 import { measured } from './picture.mjs'
 import { stage } from './stage.mjs'
 
@@ -63,6 +63,22 @@ for (const colorScheme of ['light', 'dark']) {
     await person.context.close()
   })
 }
+
+test('the pages for managing fit a phone, in the dark and in Korean', async () => {
+  const root = await browser.person({ ...phone, colorScheme: 'dark', locale: 'ko-KR' })
+  const { page } = root
+  await root.signIn(node, { name: 'root', password: rootPassword })
+  const pages = { server: 'main li', 'server/cluster': '[role=meter]', 'server/requests': 'main li', access: 'main form' }
+  for (const [address, loaded] of Object.entries(pages)) {
+    await page.goto(`${node.web}/${address}`)
+    await page.waitForSelector(loaded)
+    assert.ok(await page.locator('main').evaluate((main) => main.scrollWidth <= main.clientWidth), `${address} is wider than the screen`)
+    await root.checkAccessibility(address)
+    assert.equal(await isLight(page, `${address.replace('/', ' ')} on a phone`), false)
+  }
+  root.isContent()
+  await root.context.close()
+})
 
 test('in the language of the browser', async () => {
   for (const [locale, language, upload] of [['ko-KR', 'ko', '파일 업로드'], ['fi-FI', 'en', 'Upload files']]) {

@@ -13,13 +13,19 @@ export class Node {
   #folder = mkdtempSync(join(tmpdir(), 'onggi-browser-'))
   #process = null
   #listen = { s3: '127.0.0.1:0', web: '127.0.0.1:0', peer: '127.0.0.1:0' }
+  #options
   web = ''
 
-  static async start() {
-    const node = new Node()
+  /** `joining`: the `address` and the `token` of a cluster. Without it, the server founds one. */
+  constructor({ disks = 1, joining } = {}) {
+    this.#options = { disks, joining }
+  }
+
+  static async start(options = {}) {
+    const node = new Node(options)
     try {
       await node.start()
-      node.takeIn(user)
+      if (!options.joining) node.takeIn(user)
     } catch (error) {
       // A process that is left running would keep the test run from ending.
       await node.end()
@@ -37,6 +43,9 @@ export class Node {
   /** Starts the server, with the same addresses as before if it is a restart. */
   async start() {
     const flags = Object.entries(this.#listen).flatMap(([name, address]) => [`--${name}-listen`, address])
+    const { disks, joining } = this.#options
+    for (let disk = 2; disk <= disks; disk++) flags.push('--data-dir', `${this.#data}-${disk}`)
+    if (joining) flags.push('--join', joining.address, '--join-token', joining.token)
     const log = openSync(this.#log, 'a')
     this.#process = spawn(process.env.ONGGI_BIN, ['server', '--data-dir', this.#data, ...flags], { env: environment(), stdio: ['ignore', 'pipe', log] })
     closeSync(log)
@@ -47,7 +56,7 @@ export class Node {
 
   /** Kills the server, as in a crash: nothing is flushed or announced. */
   async kill() {
-    if (this.#process.exitCode !== null) return
+    if (this.#process.exitCode !== null || this.#process.signalCode !== null) return
     const ended = new Promise((resolve) => this.#process.once('exit', resolve))
     this.#process.kill('SIGKILL')
     await ended

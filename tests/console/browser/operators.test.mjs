@@ -17,6 +17,8 @@ stage((set) => ({ node, browser, ana } = set))
 
 test('only admins see the page of the server', async () => {
   assert.equal(await ana.page.locator('nav >> text=Server').count(), 0)
+  await ana.page.goto(`${node.web}/server/cluster`)
+  await ana.page.waitForSelector('text=Only administrators can open this page.')
 })
 
 test('an admin takes somebody in, changes them, and lets them go', async () => {
@@ -24,7 +26,6 @@ test('an admin takes somebody in, changes them, and lets them go', async () => {
   await root.signIn(node, { name: 'root', password: rootPassword })
   const { page } = root
   await page.click('nav >> text=Server')
-  await page.waitForSelector('text=Node 1')
   await page.waitForSelector('text=/No disk may fail at the moment. Users can store [0-9.]+ .B more./')
   await page.screenshot({ path: join(pictures, 'the server.png') })
   await root.checkAccessibility('the server')
@@ -86,6 +87,21 @@ test('the files of somebody who goes are named, and go to somebody else', async 
   await ana.sees('Files of fay')
 })
 
+test('an admin sees who grows, and limits a bucket', async () => {
+  const root = await browser.person()
+  await root.signIn(node, { name: 'root', password: rootPassword })
+  const { page } = root
+  await page.click('nav >> text=Server')
+  await root.card('Users').locator('li', { hasText: 'ana' }).getByText('10 B used · +10 B in 30 days').waitFor()
+  await root.clicks('Edit the bucket ana--drive')
+  await page.waitForSelector('dialog figcaption:has-text("10 B now")')
+  await page.getByLabel('Quota in GB').fill('2')
+  await root.clicks('Save')
+  await root.card('Buckets').getByText('10 B of 2 GB used').waitFor()
+  root.isContent()
+  await root.context.close()
+})
+
 test('a key for S3 stands in the lines that are ready to be copied', async () => {
   const { page } = ana
   await page.click('nav >> text=Connect')
@@ -94,7 +110,10 @@ test('a key for S3 stands in the lines that are ready to be copied', async () =>
   const key = await page.locator('[role=status] code').first().textContent()
   await page.waitForSelector(`pre:has-text("AWS_ACCESS_KEY_ID=${key}")`)
   await ana.checkAccessibility('how to connect')
+  await page.waitForSelector(`dd:has-text("${node.web}/remote.php/dav/files/ana")`)
   await page.click('[aria-label="Delete the key backups"]')
+  await page.waitForSelector('dialog >> text=lose their access at once')
+  await ana.clicks('Delete')
   await page.waitForSelector('[aria-label="Delete the key backups"]', { state: 'detached' })
 })
 

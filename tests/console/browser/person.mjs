@@ -73,6 +73,16 @@ export class Person {
     return this.page.locator('[role=row]', { has: this.page.getByLabel(`Select ${name}`, { exact: true }) })
   }
 
+  card(title) {
+    return this.page.locator('section', { has: this.page.getByRole('heading', { name: title, exact: true }) })
+  }
+
+  /** Clicks a button by its whole name, in the uppermost dialog if one is open. */
+  async clicks(name) {
+    const dialogs = this.page.locator('dialog[open]')
+    await ((await dialogs.count()) > 0 ? dialogs.last() : this.page).getByRole('button', { name, exact: true }).click()
+  }
+
   sees(name) {
     return this.row(name).waitFor()
   }

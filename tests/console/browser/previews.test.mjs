@@ -4,8 +4,8 @@ import { test } from 'node:test'
 import { measured } from './picture.mjs'
 import { stage } from './stage.mjs'
 
-let ana
-stage((set) => ({ ana } = set))
+let node, ana
+stage((set) => ({ node, ana } = set))
 
 const give = (...files) => ana.page.setInputFiles('input[data-role=files]', files)
 const shows = (ask) => ana.page.waitForFunction(ask)
@@ -119,6 +119,50 @@ test('Markdown as it is meant to be read, and no HTML of it', async () => {
   assert.equal(await page.locator('img').count(), 0)
   await ana.checkAccessibility('Markdown')
   await ana.page.keyboard.press('Escape')
+})
+
+test('what the browser cannot show says so, and old Korean text is readable', async () => {
+  await give(
+    { name: '6.heic', mimeType: 'image/heic', buffer: Buffer.from('no picture') },
+    { name: '7.mp4', mimeType: 'video/mp4', buffer: Buffer.from('no film') },
+    { name: '8.txt', mimeType: 'text/plain', buffer: Buffer.from('bfcbb1e2208c63', 'hex') },
+    { name: '9\u202egpj.exe', mimeType: 'application/octet-stream', buffer: Buffer.from('x') },
+  )
+  for (const name of ['6.heic', '7.mp4', '8.txt', '9\ufffdgpj.exe']) await ana.sees(name)
+  await ana.row('6.heic').getByText('6.heic').click()
+  for (const name of ['6.heic', '7.mp4']) {
+    await ana.page.locator('dialog', { hasText: name }).getByText('this browser cannot show the file').waitFor()
+    await ana.page.keyboard.press('ArrowRight')
+  }
+  assert.equal(await ana.page.textContent('dialog pre'), '옹기 똠')
+  await ana.page.keyboard.press('Escape')
+})
+
+test('text is edited in place, but not over the change of somebody else', async () => {
+  const { page } = ana
+  const stored = async (name) => (await page.request.get(`${node.web}/files/download?path=/${encodeURIComponent(name)}`)).text()
+  const write = async (text) => {
+    await ana.row('0.txt').click({ button: 'right' })
+    await page.getByRole('menuitem', { name: 'Edit' }).click()
+    await page.getByLabel('Text of the file').fill(text)
+  }
+  await give({ name: '0.txt', mimeType: 'text/plain', buffer: Buffer.from('one\r\n') })
+  await write('one\ntwo\n')
+  await ana.checkAccessibility('the editor')
+  await page.keyboard.press('Control+s')
+  await page.waitForSelector('text=“0.txt” was saved.')
+  assert.equal(await stored('0.txt'), 'one\r\ntwo\r\n')
+
+  await write('mine')
+  const { csrf } = await (await page.request.get(`${node.web}/console/session`)).json()
+  await page.request.post(`${node.web}/files/upload?uploadType=media&mode=overwrite&path=/0.txt`, { data: 'theirs', headers: { 'X-Onggi-CSRF': csrf } })
+  await page.keyboard.press('Escape')
+  await page.waitForSelector('text=Discard your changes?')
+  await ana.clicks('Cancel')
+  await ana.clicks('Save')
+  await ana.clicks('Save as a copy')
+  const [, copy] = /“(.*)”/.exec(await page.getByText(/conflicted copy.* was saved/).textContent())
+  assert.deepEqual([await stored('0.txt'), await stored(copy)], ['theirs', 'mine'])
 })
 
 test('the page complained of nothing', () => ana.isContent())

@@ -130,3 +130,24 @@ test('a folder that two people have, until one leaves', async () => {
   ana.isContent()
   person.isContent()
 })
+
+test('a link shows its picture, unless that would use up its downloads', async () => {
+  const { page } = ana
+  await page.goto(`${node.web}/drive`)
+  await page.setInputFiles('input[data-role=files]', { name: 'jar.png', mimeType: 'image/png', buffer: await page.screenshot() })
+  await ana.select('jar.png')
+  await page.click('[role=toolbar] >> text=Share')
+  await ana.clicks('Create link')
+  const visitor = await browser.person()
+  await visitor.page.goto(await page.inputValue('dialog li input'))
+  await visitor.page.waitForFunction(() => document.querySelector('main img')?.naturalWidth > 0)
+
+  await ana.clicks('Edit')
+  await page.locator('dialog li').getByLabel('Maximum number of downloads').fill('2')
+  await ana.clicks('Save')
+  await page.waitForSelector('dialog >> text=1 of 2 downloads')
+  await visitor.page.reload({ waitUntil: 'networkidle' })
+  const [download] = await Promise.all([visitor.page.waitForEvent('download'), visitor.page.click('a:has-text("Download")')])
+  assert.deepEqual([await download.failure(), await visitor.page.locator('main img').count()], [null, 0])
+  visitor.isContent()
+})

@@ -3,13 +3,14 @@ import { after, before } from 'node:test'
 import { Node, user } from './node.mjs'
 import { Browser } from './person.mjs'
 
-export function stage(take) {
+/** `options` are those of the node. */
+export function stage(take, options) {
   let node, browser
 
   before(async () => {
     // One after the other: if the second one fails, the first one can be stopped.
     browser = await Browser.start()
-    node = await Node.start()
+    node = await Node.start(options)
     const ana = await browser.person()
     await ana.signIn(node, user)
     await take({ node, browser, ana })

@@ -23,7 +23,7 @@ test('a folder comes as it is', async () => {
   writeFileSync(join(folder, 'tree/b.txt'), 'b')
   await ana.page.setInputFiles('input[data-role=folder]', join(folder, 'tree'))
   for (const name of ['a.txt', 'b.txt']) await ana.hasUploaded(name)
-  await ana.sees('tree')
+  await ana.row('tree').getByText('2 B').waitFor()
   await ana.page.goto(`${node.web}/drive/tree`)
   await ana.sees('b.txt')
   await ana.page.goto(`${node.web}/drive/tree/sub`)
@@ -42,6 +42,40 @@ test('what is dropped goes where it is dropped', async () => {
   await ana.page.goto(`${node.web}/drive/dropped`)
   for (const name of ['empty', 'c.txt', 'on its row.txt']) await ana.sees(name)
   await ana.page.goto(`${node.web}/drive`)
+})
+
+test('a bad name does not stop a drop, and is named', async () => {
+  mkdirSync(join(folder, 'mixed/what?'), { recursive: true })
+  writeFileSync(join(folder, 'mixed/good.txt'), 'good')
+  await ana.page.goto(`${node.web}/drive`)
+  await ana.sees('tree')
+  await ana.drop([join(folder, 'mixed')], ana.page.locator('header').first())
+  await ana.hasUploaded('good.txt')
+  await ana.page.waitForSelector('li[data-state=failed]:has-text("mixed/what?")')
+  await ana.page.waitForSelector('h2:text-is("1 item was not uploaded")')
+  await ana.clicks('Clear finished')
+})
+
+test('an upload waits for the connection', async () => {
+  await ana.context.setOffline(true)
+  await ana.page.setInputFiles('input[data-role=files]', { name: 'patient.txt', mimeType: 'text/plain', buffer: Buffer.from('later') })
+  await ana.page.waitForSelector('text=Waiting for the connection.')
+  await ana.context.setOffline(false)
+  await ana.hasUploaded('patient.txt')
+})
+
+test('a file is dragged up to a folder of the path', async () => {
+  const { page } = ana
+  await page.goto(`${node.web}/drive/mixed`)
+  await ana.row('good.txt').hover()
+  await page.mouse.down()
+  await page.mouse.move(600, 400, { steps: 3 })
+  const { x, y } = await page.getByRole('link', { name: 'Home' }).boundingBox()
+  await page.mouse.move(x + 10, y + 10, { steps: 3 })
+  await page.mouse.up()
+  await page.waitForSelector('text=Moved.')
+  await page.getByRole('link', { name: 'Home' }).click()
+  await ana.sees('good.txt')
 })
 
 test('a picture from the clipboard is uploaded', async () => {

@@ -1,13 +1,12 @@
-<!-- The root component: the sign-in, or the page of the current route. Pages for buckets are loaded when they are opened. -->
+<!-- The root component: the sign-in, or the page of the current route. Pages for buckets, programs and administrators are loaded when they are opened. -->
 <script lang="ts">
+  import { untrack } from 'svelte'
   import { router } from './app/route.svelte'
   import { session } from './app/session.svelte'
   import Shell from './app/Shell.svelte'
-  import Connect from './pages/Connect.svelte'
   import Devices from './pages/Devices.svelte'
   import Drive from './pages/Drive.svelte'
   import Search from './pages/Search.svelte'
-  import Server from './pages/Server.svelte'
   import Share from './pages/Share.svelte'
   import Shared from './pages/Shared.svelte'
   import SignIn from './pages/SignIn.svelte'
@@ -15,6 +14,7 @@
   import WithMe from './pages/WithMe.svelte'
   import Dialogs from './panels/Dialogs.svelte'
   import Button from './ui/Button.svelte'
+  import Page from './ui/Page.svelte'
   import Toasts from './ui/Toasts.svelte'
   import Tray from './upload/Tray.svelte'
   import { inWords } from './words/errors'
@@ -41,7 +41,7 @@
     {:else if route.page === 'bucket'}
       {#key route.name}
         {#if route.settings}
-          {#await import('./pages/BucketSettings.svelte') then { default: Settings }}<Settings name={route.name} />{:catch error}{@render failed(error)}{/await}
+          {#await import('./pages/BucketSettings.svelte') then { default: Settings }}<Settings name={route.name} isAdmin={admin} />{:catch error}{@render failed(error)}{/await}
         {:else}
           {#await import('./pages/Bucket.svelte') then { default: Bucket }}<Bucket {user} name={route.name} folder={route.folder} />{:catch error}{@render failed(error)}{/await}
         {/if}
@@ -56,10 +56,23 @@
       <Shared />
     {:else if route.page === 'devices'}
       <Devices />
+    {:else if route.page === 'server' && !admin}
+      <Page title={t('nav_server')}><p role="alert">{t('server_denied')}</p></Page>
     {:else if route.page === 'server'}
-      <Server />
+      {#await import('./pages/Server.svelte') then { default: Server }}<Server tab={route.tab} />{:catch error}{@render failed(error)}{/await}
+    {:else if route.page === 'access'}
+      {#key route.of}
+        {#if route.of}
+          {@const { kind, name } = untrack(() => route.of!)}
+          {#await import('./pages/Identity.svelte') then { default: Identity }}<Identity {kind} {name} />{:catch error}{@render failed(error)}{/await}
+        {:else}
+          {#await import('./pages/Access.svelte') then { default: Access }}<Access />{:catch error}{@render failed(error)}{/await}
+        {/if}
+      {/key}
     {:else if route.page === 'connect'}
-      {#key route.bucket}<Connect {user} chosen={route.bucket} />{/key}
+      {#key route.bucket}
+        {#await import('./pages/Connect.svelte') then { default: Connect }}<Connect {user} chosen={route.bucket} />{:catch error}{@render failed(error)}{/await}
+      {/key}
     {/if}
   </Shell>
   <Dialogs />

@@ -1,8 +1,9 @@
 // API calls for the user's account: quota, devices, passwords, keys.
 import { call } from './http'
-import type { AccessKey, Account, AppPassword, CreatedKey, Device, KeyDoor } from './types'
+import type { AccessKey, Account, AppPassword, CreatedKey, Device, KeyDoor, Usage } from './types'
 
 export const account = () => call<Account>('GET', '/account')
+export const usage = () => call<Usage>('GET', '/account/usage')
 export const revokeDevice = (id: string) => call('DELETE', `/account/sessions/${encodeURIComponent(id)}`)
 export const createAppPassword = (name: string) => call<AppPassword>('POST', '/account/app_passwords', { name })
 export const revokeAppPassword = (id: string) => call('DELETE', `/account/app_passwords/${encodeURIComponent(id)}`)

@@ -1,6 +1,6 @@
-// API calls for administrators, with the functions of `onggi admin`.
+// API calls for administrators of users and buckets, with the functions of `onggi admin`.
 import { call } from './http'
-import type { CreatedKey, KeyDoor } from './types'
+import type { CreatedKey, KeyDoor, Usage } from './types'
 
 export interface User {
   id: number
@@ -25,6 +25,9 @@ export interface Bucket {
   objects: number
   versions: number
   bytes: number
+  /** Over the last 30 days. Negative if it shrank. */
+  growth_bytes?: number
+  quota_bytes: number | null
   /** `revisions` if the bucket is the user's drive. */
   versioning: string
 }
@@ -38,35 +41,10 @@ export interface Handover {
   problem: string | null
 }
 
-export interface Node {
-  id: number
-  state: 'active' | 'draining' | 'removed'
-  up: boolean
-  zone: string
-  s3_address: string
-  release: string
-}
-
-export interface Cluster {
-  name: string
-  nodes: Node[]
-  groups: { id: number; available: boolean }[]
-  moves: { groups_left: number }
-}
-
-export interface Status {
-  problems: string[]
-  failures: string[]
-  drive: { free_bytes: number; takes_objects: boolean }
-  chunks: { damaged_chunks: number }
-  /** How many may fail at once, whichever they are, with nothing lost and everything working. */
-  safety: { disks_may_fail: number; hosts_may_fail: number; volumes_moving: number; bytes_moving: number; seconds_left: number; volumes_away: number; room_bytes: number }
-}
-
 const named = (name: string) => `/admin/v1/users/${encodeURIComponent(name)}`
 
-export const status = () => call<Status>('GET', '/admin/v1/status')
-export const cluster = () => call<Cluster>('GET', '/admin/v1/cluster')
+export const usage = (name: string) => call<Usage>('GET', `${named(name)}/usage`)
+export const setBucketQuota = (name: string, quota_bytes: number | null) => call('PATCH', `/admin/v1/buckets/${encodeURIComponent(name)}`, { quota_bytes })
 export const createUser = (user: NewUser) => call<User>('POST', '/admin/v1/users', user)
 export const updateUser = (name: string, change: UserChange) => call<User>('PATCH', named(name), change)
 export const deleteUser = (name: string, withFiles: boolean) => call('DELETE', `${named(name)}${withFiles ? '?with_files=true' : ''}`)

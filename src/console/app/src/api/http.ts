@@ -1,4 +1,5 @@
 // Calls the server, and turns failures into errors with a code.
+import { textOf } from './xml'
 
 /** An error that the server returned, or `offline` if it could not be reached. */
 export class ApiError extends Error {
@@ -40,16 +41,16 @@ export async function call<T>(method: Method, path: string, body?: unknown, sign
   return (text ? JSON.parse(text) : {}) as T
 }
 
-/** Sends a document as it is, and returns the one of the answer. */
-export async function exchange(method: Method, path: string, document?: string, signal?: AbortSignal): Promise<string> {
+/** Sends a document or a form as it is, and returns the one of the answer. */
+export async function exchange(method: Method, path: string, document?: string | URLSearchParams, signal?: AbortSignal): Promise<string> {
   const response = await fetched(method, path, document, signal)
   if (!response.ok) throw await refusal(response)
   return response.text()
 }
 
-async function fetched(method: Method, path: string, body?: string, signal?: AbortSignal): Promise<Response> {
+async function fetched(method: Method, path: string, body?: string | URLSearchParams, signal?: AbortSignal): Promise<Response> {
   const headers: Record<string, string> = { Accept: 'application/json', ...csrfHeaders() }
-  if (body !== undefined) headers['Content-Type'] = 'application/json'
+  if (body !== undefined) headers['Content-Type'] = typeof body === 'string' ? 'application/json' : 'application/x-www-form-urlencoded'
   try {
     return await fetch(path, { method, headers, body, signal })
   } catch (error) {
@@ -68,7 +69,8 @@ export function errorOf(status: number, body: string): ApiError {
   try {
     error = (JSON.parse(body) as { error?: Record<string, unknown> }).error ?? {}
   } catch {
-    // The response of a proxy has no error code, so the status is used.
+    // IAM answers with XML. The response of a proxy has no error code, so the status is used.
+    if (body.includes('<ErrorResponse')) error = { code: textOf(body, 'Code'), message: textOf(body, 'Message') }
   }
   if (status === 401 || status === 403) refused()
   const code = typeof error.code === 'string' ? error.code : `http_${status}`

@@ -11,6 +11,9 @@ export interface NewLink {
 }
 
 export const create = (link: NewLink) => call<ShareLink>('POST', '/links/create', link)
+/** Fields that are left out stay as they are, and `null` removes a restriction. */
+export const update = (id: string, terms: { expires?: string | null; password?: string | null; max_downloads?: number | null }) =>
+  call<ShareLink>('POST', '/links/update', { id, ...terms })
 export const revoke = (id: string) => call('POST', '/links/revoke', { id })
 
 export async function list(path?: string): Promise<ShareLink[]> {

@@ -21,6 +21,10 @@ export function contentAddress(token: string, path: string, inline: boolean): st
   return `${base(token)}/download?${query}`
 }
 
+/** Whether the file can be read without using up a limit of downloads. Links with a limit ignore ranges. */
+export const isUnlimited = (token: string, path: string): Promise<boolean> =>
+  fetch(contentAddress(token, path, true), { method: 'HEAD', headers: { Range: 'bytes=0-0' } }).then(({ status }) => status === 206, () => false)
+
 export const archiveAddress = (token: string, path: string) => `${base(token)}/download_zip?${new URLSearchParams({ path })}`
 
 export const uploadAddress = (token: string) => `${base(token)}/upload`

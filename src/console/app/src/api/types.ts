@@ -85,6 +85,13 @@ export interface Account {
   held: HeldDevice[]
 }
 
+/** The stored bytes at the end of each day (UTC), oldest first. The last number is that of now. */
+export interface Usage {
+  days: string[]
+  bytes: number[]
+  buckets: { name: string; bytes: number[] }[]
+}
+
 export interface HeldDevice {
   device: string
   since: string

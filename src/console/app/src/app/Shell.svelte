@@ -30,6 +30,7 @@
     { page: 'shared', address: '/shared', word: 'nav_shared', icon: 'link' },
     { page: 'devices', address: '/devices', word: 'nav_devices', icon: 'device' },
     { page: 'connect', address: '/connect', word: 'nav_connect', icon: 'plug' },
+    { page: 'access', address: '/access', word: 'nav_access', icon: 'key' },
     ...(untrack(() => admin) ? [{ page: 'server', address: '/server', word: 'nav_server', icon: 'server' } as const] : []),
   ]
   let info = $state.raw<AccountInfo | null>(null)

@@ -5,6 +5,7 @@ export type Open =
   | { is: 'new folder' | 'rewind'; folder: string }
   | { is: 'rename' | 'share'; entry: Entry }
   | { is: 'versions' | 'preview'; entry: FileEntry; among: Entry[] }
+  | { is: 'edit'; entry: FileEntry }
   | { is: 'move' | 'copy'; entries: Entry[] }
   | { is: 'keys' }
 

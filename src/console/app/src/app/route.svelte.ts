@@ -1,4 +1,6 @@
 // Maps the URL to a page. Only the URL stores which page is open.
+export type ServerTab = 'users' | 'cluster' | 'requests'
+
 export type Route =
   | { page: 'drive'; path: string }
   | { page: 'search'; query: string }
@@ -6,7 +8,10 @@ export type Route =
   | { page: 'bucket'; name: string; folder: string; settings: boolean }
   /** `bucket`: the one that a program will use. Empty for the user's drive. */
   | { page: 'connect'; bucket: string }
-  | { page: 'buckets' | 'trash' | 'with-me' | 'shared' | 'devices' | 'server' }
+  | { page: 'buckets' | 'trash' | 'with-me' | 'shared' | 'devices' }
+  | { page: 'server'; tab: ServerTab }
+  /** `of`: the IAM user or group that is open. */
+  | { page: 'access'; of?: { kind: 'User' | 'Group'; name: string } }
   | { page: 'share'; token: string }
 
 export function routeOf(pathname: string, search: string): Route {
@@ -25,8 +30,14 @@ export function routeOf(pathname: string, search: string): Route {
     case 'with-me':
     case 'shared':
     case 'devices':
-    case 'server':
       return { page: first }
+    case 'server':
+      return { page: 'server', tab: rest[0] === 'cluster' || rest[0] === 'requests' ? rest[0] : 'users' }
+    case 'access': {
+      const query = new URLSearchParams(search)
+      const [user, group] = [query.get('user'), query.get('group')]
+      return { page: 'access', of: user ? { kind: 'User', name: user } : group ? { kind: 'Group', name: group } : undefined }
+    }
     case 's':
       return { page: 'share', token: rest[0] ?? '' }
     default:
@@ -48,6 +59,8 @@ export function bucketAddress(name: string, folder = ''): string {
 export const settingsAddress = (bucket: string): string => `${bucketAddress(bucket)}?settings`
 
 export const connectAddress = (bucket: string): string => `/connect?bucket=${encodeURIComponent(bucket)}`
+
+export const accessAddress = (kind: 'User' | 'Group', name: string): string => `/access?${kind.toLowerCase()}=${encodeURIComponent(name)}`
 
 export function searchAddress(query: string): string {
   return `/search?q=${encodeURIComponent(query)}`

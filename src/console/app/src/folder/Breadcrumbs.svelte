@@ -3,20 +3,39 @@
   export interface Step {
     title: string
     address: string
+    /** Moves the dragged entries there. */
+    drop?: () => void
   }
 </script>
 
 <script lang="ts">
   import { router } from '../app/route.svelte'
-  import { t } from '../words/words'
+  import { harmless, t } from '../words/words'
   /** The last step is the folder itself. */
-  const { steps }: { steps: Step[] } = $props()
+  const { steps, isDragging = false }: { steps: Step[]; isDragging?: boolean } = $props()
+  let target = $state('')
+
+  function over(event: DragEvent, address: string) {
+    event.preventDefault()
+    target = address
+  }
 </script>
 
 <nav aria-label={t('breadcrumbs')}>
   <ol>
-    {#each steps as { title, address }, index (address)}
-      <li><a href={address} onclick={router.follow} aria-current={index === steps.length - 1 ? 'page' : undefined}>{title}</a></li>
+    {#each steps as { title, address, drop }, index (address)}
+      {@const takes = isDragging && drop !== undefined}
+      <li>
+        <a
+          href={address}
+          class={{ takes, target: takes && target === address }}
+          onclick={router.follow}
+          ondragover={(event) => takes && over(event, address)}
+          ondragleave={() => (target = '')}
+          ondrop={(event) => takes && (event.preventDefault(), drop?.())}
+          aria-current={index === steps.length - 1 ? 'page' : undefined}>{harmless(title)}</a
+        >
+      </li>
     {/each}
   </ol>
 </nav>
@@ -44,6 +63,15 @@
   }
   a:hover {
     text-decoration: underline;
+  }
+  .takes {
+    padding-inline: var(--gap-3);
+    border-radius: var(--radius);
+    outline: 1px dashed var(--line-strong);
+  }
+  .target {
+    background: var(--clay-tint);
+    outline: 2px solid var(--clay);
   }
   a[aria-current] {
     font: 600 var(--text-large) var(--font-display);

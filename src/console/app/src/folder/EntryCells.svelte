@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { Entry } from '../api/types'
   import Icon from '../ui/Icon.svelte'
-  import { bytes, shortDate, t } from '../words/words'
+  import { bytes, harmless, shortDate, t } from '../words/words'
   import { iconOf } from './kind'
   import { modifiedOf, sizeOf } from './order'
 
@@ -18,12 +18,18 @@
   const { entry, chosen, place, picture, name, tick }: Props = $props()
   const modified = $derived(modifiedOf(entry))
   const size = $derived(sizeOf(entry))
+  /** A picture that the browser cannot show, like HEIC or TIFF. */
+  let broken = $state<string>()
 </script>
 
 <div role="gridcell" class="name">
-  {#if picture}<img src={picture} alt="" draggable="false" />{:else}<span class={['icon', entry.type]}><Icon name={iconOf(entry)} /></span>{/if}
+  {#if picture && picture !== broken}
+    <img src={picture} alt="" draggable="false" onerror={() => (broken = picture)} />
+  {:else}
+    <span class={['icon', entry.type]}><Icon name={iconOf(entry)} /></span>
+  {/if}
   <button type="button" tabindex="-1" class="label" onclick={name}>
-    {entry.name}{#if place}<small>{place}</small>{/if}
+    {harmless(entry.name)}{#if place}<small>{harmless(place)}</small>{/if}
   </button>
   <button type="button" tabindex="-1" class="tick" aria-label={t('select', { name: entry.name })} onclick={tick}>
     {#if chosen}<Icon name="check" size={14} />{/if}

@@ -6,7 +6,9 @@
   import Icon from '../ui/Icon.svelte'
   import { t, type Word } from '../words/words'
   import { clipboard } from './clipboard.svelte'
+  import ContextMenu from './ContextMenu.svelte'
   import EntryCells from './EntryCells.svelte'
+  import type { Item } from './EntryMenu.svelte'
   import { columns, type Column, type Order } from './order'
   import { Selection } from './selection.svelte'
   import { visible, type Layout } from './window'
@@ -19,6 +21,8 @@
     open: (entry: Entry) => void
     /** Handles keys that do not move the selection, with the entries to which they apply. */
     key?: (event: KeyboardEvent, entries: Entry[]) => void
+    /** What can be done with the selected entries, for the menu of a right click. */
+    items?: Item[]
     dropInto?: (entry: Entry, entries: Entry[]) => void
     /** Receives local files that are dropped on a folder. */
     receive?: (entry: Entry, data: DataTransfer) => void
@@ -29,7 +33,7 @@
     pictureOf?: (entry: Entry) => string | undefined
     empty: Snippet
   }
-  const { entries, selection, order, sort, open, key, dropInto, receive, placeOf, more, pictureOf, empty }: Props = $props()
+  const { entries, selection, order, sort, open, key, items, dropInto, receive, placeOf, more, pictureOf, empty }: Props = $props()
 
   const LIST: Layout = { columns: 1, height: 48 }
   const TILE_WIDTH = 150
@@ -45,6 +49,7 @@
   let height = $state(600)
   let width = $state(600)
   let target = $state('')
+  let menuAt = $state.raw<{ x: number; y: number } | null>(null)
   let holding: ReturnType<typeof setTimeout> | undefined
   let held = false
 
@@ -130,6 +135,23 @@
     event.preventDefault()
   }
 
+  /** A right click comes from a row, the menu key from the grid. On touch screens, a long press selects instead. */
+  function oncontextmenu(event: MouseEvent) {
+    const row = event.target === event.currentTarget ? document.getElementById(`${grid}-${selection.active}`) : (event.target as Element).closest('.body .row')
+    const index = Number(row?.getAttribute('aria-rowindex')) - 2
+    const entry = entries[index]
+    if (!items || byTouch || !row || !entry) return
+    event.preventDefault()
+    if (!selection.ids.has(entry.id)) selection.only(entries, index)
+    const { left, bottom } = row.getBoundingClientRect()
+    menuAt = event.target === event.currentTarget ? { x: left, y: bottom } : { x: event.clientX, y: event.clientY }
+  }
+
+  function closeMenu() {
+    menuAt = null
+    document.getElementById(grid)?.focus()
+  }
+
   const topOf = (index: number) => Math.floor(index / layout.columns) * layout.height
 
   function reveal(index: number) {
@@ -146,7 +168,10 @@
     if (!selection.ids.has(entry.id)) selection.only(entries, index)
     event.dataTransfer.setData(DRAGGED, 'chosen')
     event.dataTransfer.effectAllowed = 'move'
+    selection.isDragged = true
   }
+
+  const endDrag = () => (selection.isDragged = false)
 
   /** Returns what a drop on this entry would do, or undefined if it cannot take the dragged data. */
   function drop({ dataTransfer }: DragEvent, entry: Entry): (() => void) | undefined {
@@ -170,6 +195,9 @@
   }
 </script>
 
+<!-- A row that was moved or scrolled away is gone, and no longer reports the end of its drag. -->
+<svelte:window ondragend={endDrag} ondrop={endDrag} onpointerup={endDrag} />
+
 <div class="frame">
   <div
     id={grid}
@@ -181,6 +209,7 @@
     aria-multiselectable="true"
     aria-activedescendant={activeIsDrawn ? `${grid}-${selection.active}` : undefined}
     {onkeydown}
+    {oncontextmenu}
   >
     <div class="row head" role="row" aria-rowindex="1">
       {#each columns as column (column)}
@@ -244,6 +273,7 @@
   </div>
   {#if entries.length === 0}<div class="empty">{@render empty()}</div>{/if}
 </div>
+{#if menuAt && items}<ContextMenu {items} {...menuAt} close={closeMenu} />{/if}
 
 <style>
   .frame {

@@ -8,6 +8,8 @@
     icon: IconName
     run: () => void
     danger?: boolean
+    /** Only for the menu of a right click, because the bar must fit in one line. */
+    isExtra?: boolean
   }
 </script>
 
@@ -20,7 +22,7 @@
 </script>
 
 <div class="menu" role="toolbar" aria-label={t('actions')}>
-  {#each items as { word, icon, run, danger } (word)}
+  {#each items.filter(({ isExtra }) => !isExtra) as { word, icon, run, danger } (word)}
     <Button weight="quiet" {danger} onclick={run} title={t(word)}><Icon name={icon} size={18} /><span>{t(word)}</span></Button>
   {/each}
 </div>

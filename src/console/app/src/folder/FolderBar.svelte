@@ -5,12 +5,15 @@
   import Breadcrumbs, { type Step } from './Breadcrumbs.svelte'
   import EntryMenu, { type Item } from './EntryMenu.svelte'
 
-  /** `chosen`: the number of selected entries, to which the items apply. */
-  const { chosen, items, steps, children }: { chosen: number; items: Item[]; steps: Step[]; children: Snippet } = $props()
+  /** `chosen`: the number of selected entries, to which the items apply. While they are dragged, the path is a target. */
+  type Props = { chosen: number; items: Item[]; steps: Step[]; isDragging?: boolean; children: Snippet }
+  const { chosen, items, steps, isDragging = false, children }: Props = $props()
 </script>
 
 <div class="bar">
-  {#if chosen > 0}
+  {#if isDragging}
+    <Breadcrumbs {steps} isDragging />
+  {:else if chosen > 0}
     <p>{t('selected', { count: chosen })}</p>
     <EntryMenu {items} />
   {:else}

@@ -4,10 +4,11 @@ import { lookAgain } from '../app/live'
 import { toasts } from '../app/toasts.svelte'
 import * as files from '../api/files'
 import { isShared } from '../api/members'
-import type { Entry } from '../api/types'
+import type { Entry, FileEntry } from '../api/types'
 import { t } from '../words/words'
 import type { Item } from './EntryMenu.svelte'
 import { folder } from './folder.svelte'
+import { isEditable } from './kind'
 import { child, isWithin, parentOf } from './path'
 import { shared } from './shared.svelte'
 
@@ -60,14 +61,20 @@ export const remove = (entries: Entry[]) =>
     toasts.say(t('deleted', { count: trashed.length }), { text: t('undo'), run })
   })
 
+/** Returns how to open the editor for a file of a drive, if the user can edit it. */
+export const editorOf = (entry: FileEntry) =>
+  isEditable(entry) && !shared.isForLooking(entry.path) ? () => void (dialogs.open = { is: 'edit', entry }) : undefined
+
 /** Returns what can be done with entries of a drive. `among` are the entries around them. */
 export function menuOf(entries: Entry[], among: Entry[]): Item[] {
   const [first] = entries
   const one = entries.length === 1 ? first : undefined
   const file = one?.type === 'file' ? one : undefined
   const isOpen = !shared.isForLooking(first?.path ?? '')
+  const edit = file && editorOf(file)
   const all: (Item | false | undefined)[] = [
     file && { word: 'preview', icon: 'eye', run: () => (dialogs.open = { is: 'preview', entry: file, among }) },
+    edit && { word: 'edit', icon: 'text', run: edit, isExtra: true },
     { word: 'download', icon: 'download', run: () => download(entries) },
     one && !isShared(one.path) && { word: 'share', icon: 'link', run: () => (dialogs.open = { is: 'share', entry: one }) },
     isOpen && one && { word: 'rename', icon: 'pen', run: () => (dialogs.open = { is: 'rename', entry: one }) },

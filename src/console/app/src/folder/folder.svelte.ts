@@ -7,6 +7,8 @@ import { sorted, type Order } from './order'
 
 /** Time between two sorts during loading. Sorting 50,000 names takes as long as loading some pages of them. */
 const SORT_EVERY_MS = 400
+/** Quiet time after a change, before the sizes of folders are asked again. */
+const RECOUNT_MS = 500
 
 class Folder {
   path = $state('')
@@ -21,6 +23,7 @@ class Folder {
   #sortedAt = 0
   #refreshing: Promise<void> | null = null
   #stale = false
+  #recounting: ReturnType<typeof setTimeout> | undefined
   /** Expected results of running actions by id: the entry as it will be, or `null` if it will be gone. */
   #expected = new Map<string, Entry | null>()
 
@@ -49,6 +52,8 @@ class Folder {
   /** Loads the changes since the listing. Calls during a request cause one more request after it. */
   refresh(): Promise<void> {
     this.#stale = true
+    clearTimeout(this.#recounting)
+    this.#recounting = setTimeout(() => this.#recount().catch(() => {}), RECOUNT_MS)
     this.#refreshing ??= this.#catchUp().finally(() => (this.#refreshing = null))
     return this.#refreshing
   }
@@ -105,6 +110,22 @@ class Folder {
         return
       }
     }
+  }
+
+  /** Updates the sizes of the folders on the first page. Changes within a folder are not among those of its parent. */
+  async #recount(): Promise<void> {
+    if (!this.entries.some(({ type }) => type === 'folder')) return
+    const { signal } = this.#left
+    const page = await files.list(this.path, signal)
+    signal.throwIfAborted()
+    let isChanged = false
+    for (const now of page.entries) {
+      const known = this.#byId.get(now.id)
+      if (now.type !== 'folder' || known?.type !== 'folder' || known.bytes === now.bytes) continue
+      this.#byId.set(now.id, { ...known, bytes: now.bytes, files: now.files, folders: now.folders })
+      isChanged = true
+    }
+    if (isChanged) this.#show()
   }
 
   #take(page: ListPage, signal: AbortSignal): void {

@@ -17,6 +17,10 @@ export function kindOf(file: FileEntry): Kind {
   return textual.test(type) || textNames.test(file.name) ? 'text' : 'other'
 }
 
+const EDITED_BYTES_MAX = 1_000_000
+
+export const isEditable = (file: FileEntry): boolean => ['text', 'markdown'].includes(kindOf(file)) && file.size <= EDITED_BYTES_MAX
+
 const iconsOf: Record<Kind, IconName> = { image: 'image', video: 'media', audio: 'media', pdf: 'text', markdown: 'text', text: 'text', other: 'file' }
 
 export const iconOf = (entry: Entry): IconName => (entry.type === 'folder' ? 'folder' : iconsOf[kindOf(entry)])

@@ -5,6 +5,8 @@ export class Selection {
   ids = $state.raw<ReadonlySet<string>>(new Set())
   /** Index of the entry that the arrow keys move. */
   active = $state(0)
+  /** Whether the selected entries are being dragged. */
+  isDragged = $state(false)
   /** Index of the fixed end of a range. */
   #anchor = 0
 

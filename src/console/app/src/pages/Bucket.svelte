@@ -197,6 +197,7 @@
 <EntryGrid
   {entries}
   {selection}
+  {items}
   {open}
   {key}
   order={objects.isWhole ? objects.order : undefined}

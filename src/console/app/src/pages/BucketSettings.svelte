@@ -1,11 +1,17 @@
 <!-- The settings of a bucket, one card each. -->
 <script lang="ts">
+  import { untrack } from 'svelte'
+  import { usage } from '../api/account'
+  import * as admin from '../api/admin'
   import * as api from '../api/buckets'
+  import { Asked } from '../app/asked.svelte'
   import { bucketAddress, router } from '../app/route.svelte'
   import { toasts } from '../app/toasts.svelte'
   import { attempt } from '../folder/actions'
+  import BucketQuota from '../panels/BucketQuota.svelte'
   import SettingCard from '../panels/SettingCard.svelte'
   import * as settings from '../panels/settings'
+  import Usage from '../panels/Usage.svelte'
   import Button from '../ui/Button.svelte'
   import Card from '../ui/Card.svelte'
   import Choice from '../ui/Choice.svelte'
@@ -13,9 +19,10 @@
   import Icon from '../ui/Icon.svelte'
   import Page from '../ui/Page.svelte'
   import ShortForm from '../ui/ShortForm.svelte'
+  import Waiting from '../ui/Waiting.svelte'
   import { bytes, t } from '../words/words'
 
-  const { name }: { name: string } = $props()
+  const { name, isAdmin }: { name: string; isAdmin: boolean } = $props()
   /** `undefined` until the first answer, and `null` if the user has no such bucket. */
   let bucket = $state.raw<api.Bucket | null>()
   let typed = $state('')
@@ -29,6 +36,9 @@
 
   const keepsVersions = $derived(bucket?.versioning === 'enabled')
   const isEmpty = $derived(bucket?.versions === 0 && bucket.bytes === 0)
+
+  const limited = new Asked(async () => (await admin.buckets()).find((one) => one.name === name) ?? null)
+  if (untrack(() => isAdmin)) void limited.ask()
 
   void load()
   function load() {
@@ -120,6 +130,25 @@
         <label><input type="checkbox" bind:checked={values.writes} />{t('cors_writes')}</label>
       {/snippet}
     </SettingCard>
+    <SettingCard bucket={name} title={t('website_title')} text={t('website_text')} form={settings.website}>
+      {#snippet children(values)}
+        <label><input type="checkbox" bind:checked={values.on} />{t('website_on')}</label>
+        {#if values.on}
+          <div class="fields">
+            <Field label={t('website_index')} {...asTyped} required bind:value={values.index} />
+            <Field label={t('website_error')} {...asTyped} placeholder="404.html" bind:value={values.error} />
+          </div>
+          {#if !bucket?.public}<p>{t('website_private')}</p>{/if}
+        {/if}
+      {/snippet}
+    </SettingCard>
+    <Card title={t('usage')}><Usage load={usage} bucket={name} /></Card>
+    {#if isAdmin}
+      <Card title={t('bucket_quota')}>
+        <Waiting answer={limited} />
+        {#if limited.value}<BucketQuota bucket={limited.value} changed={limited.ask} />{/if}
+      </Card>
+    {/if}
     <Card title={t('bucket_delete')}>
       <p>{isEmpty ? t('bucket_delete_empty') : t('bucket_delete_text', { count: bucket.objects, size: bytes(bucket.bytes) })}</p>
       <ShortForm submit={remove}>

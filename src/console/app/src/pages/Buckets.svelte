@@ -1,9 +1,11 @@
 <!-- The buckets of the user, and a form for a new one. -->
 <script lang="ts">
+  import { usage } from '../api/account'
   import * as api from '../api/buckets'
   import { bucketAddress, router } from '../app/route.svelte'
   import { attempt } from '../folder/actions'
   import { isBucketName } from '../panels/limits'
+  import Usage from '../panels/Usage.svelte'
   import Button from '../ui/Button.svelte'
   import Card from '../ui/Card.svelte'
   import Dialog from '../ui/Dialog.svelte'
@@ -83,6 +85,7 @@
         {/each}
       </ul>
     </Card>
+    <Card title={t('usage')}><Usage load={usage} /></Card>
   {:else if !error}
     <p role="status">{t('loading')}</p>
   {/if}

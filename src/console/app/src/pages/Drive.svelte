@@ -21,7 +21,7 @@
   import Icon from '../ui/Icon.svelte'
   import IconButton from '../ui/IconButton.svelte'
   import Jar from '../ui/Jar.svelte'
-  import { foundInPicker } from '../upload/dropped'
+  import { foundInPicker, isTyping } from '../upload/dropped'
   import DropZone from '../upload/DropZone.svelte'
   import { receive } from '../upload/receive'
   import { tray } from '../upload/tray.svelte'
@@ -33,9 +33,10 @@
   const chosen = $derived(selection.entries(folder.entries))
   const name = $derived(shared.title(path))
   const home = $derived(homeOf(path))
+  const dropOn = (to: string) => (to === path || shared.isForLooking(to) ? undefined : () => void actions.move(chosen, to))
   const steps = $derived([
-    ...(home ? [{ title: t('nav_with_me'), address: '/with-me' }] : [{ title: t('files_home'), address: driveAddress('') }]),
-    ...chain(path).map((step) => ({ title: shared.title(step), address: driveAddress(step) })),
+    ...(home ? [{ title: t('nav_with_me'), address: '/with-me' }] : [{ title: t('files_home'), address: driveAddress(''), drop: dropOn('') }]),
+    ...chain(path).map((step) => ({ title: shared.title(step), address: driveAddress(step), drop: dropOn(step) })),
   ])
   let fileInput = $state<HTMLInputElement>()
   let folderInput = $state<HTMLInputElement>()
@@ -94,14 +95,14 @@
   /** Pastes entries of the drive. `DropZone` handles pasted local files. */
   function onpaste(event: ClipboardEvent) {
     const hasFiles = event.clipboardData?.types.includes('Files')
-    if (!hasFiles && !(event.target instanceof HTMLInputElement)) void clipboard.paste(path)
+    if (!hasFiles && !isTyping(event)) void clipboard.paste(path)
   }
 </script>
 
 <svelte:window {onpaste} />
 
 <h1 class="only-read-aloud">{name}</h1>
-<FolderBar chosen={chosen.length} {steps} items={actions.menuOf(chosen, folder.entries)}>
+<FolderBar chosen={chosen.length} {steps} items={actions.menuOf(chosen, folder.entries)} isDragging={selection.isDragged}>
   <IconButton icon={view.tiles ? 'menu' : 'tiles'} label={t(view.tiles ? 'view_list' : 'view_tiles')} onclick={view.toggle} />
   {#if !home}
     <Button onclick={() => (dialogs.open = { is: 'rewind', folder: path })}><Icon name="history" size={18} />{t('rewind')}</Button>
@@ -127,6 +128,7 @@
   sort={(order) => folder.sort(order)}
   {open}
   {key}
+  items={actions.menuOf(chosen, folder.entries)}
   dropInto={(entry, entries) => void actions.move(entries, entry.path)}
   receive={(entry, data) => receive(entry.path, data)}
   pictureOf={view.tiles ? pictureOf : undefined}

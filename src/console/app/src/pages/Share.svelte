@@ -5,9 +5,11 @@
   import * as share from '../api/share'
   import type { Entry, FileEntry } from '../api/types'
   import EntryGrid from '../folder/EntryGrid.svelte'
+  import { kindOf } from '../folder/kind'
   import { sorted } from '../folder/order'
   import { chain, nameOf } from '../folder/path'
   import { Selection } from '../folder/selection.svelte'
+  import Media from '../panels/Media.svelte'
   import Preview from '../panels/Preview.svelte'
   import Button from '../ui/Button.svelte'
   import Field from '../ui/Field.svelte'
@@ -21,7 +23,7 @@
   import { tray } from '../upload/tray.svelte'
   import Tray from '../upload/Tray.svelte'
   import { inWords } from '../words/errors'
-  import { bytes, t } from '../words/words'
+  import { bytes, harmless, t } from '../words/words'
 
   const { token }: { token: string } = $props()
   type State = { is: 'asking' } | { is: 'locked' } | { is: 'gone' } | { is: 'failed'; error: unknown } | { is: 'open'; shared: share.Shared }
@@ -103,7 +105,7 @@
     {:else if shown.is === 'open'}
       {@const { entry, role } = shown.shared}
       <div class="bar">
-        <h1>{entry.name || nameOf(path)}</h1>
+        <h1>{harmless(entry.name || nameOf(path))}</h1>
         {#if role !== 'drop' && entry.type === 'folder'}
           <a href={share.archiveAddress(token, path)} download><Icon name="download" size={18} />{t('download_folder')}</a>
         {/if}
@@ -114,6 +116,11 @@
         {/if}
       </div>
       {#if entry.type === 'file'}
+        {#if kindOf(entry) === 'image'}
+          {#await share.isUnlimited(token, entry.path) then isFree}
+            {#if isFree}<div class="picture"><Media kind="image" address={addressOf(entry.path, true)} name={entry.name} /></div>{/if}
+          {/await}
+        {/if}
         <div class="card">
           <p>{bytes(entry.size)}</p>
           <Button onclick={() => (preview = entry)}><Icon name="eye" size={18} />{t('preview')}</Button>
@@ -125,7 +132,7 @@
         {#if path}
           <nav aria-label={t('breadcrumbs')}>
             {#each ['', ...chain(path)] as step (step)}
-              <Button weight="quiet" disabled={step === path} onclick={() => load(step)}>{nameOf(step) || t('files_home')}</Button>
+              <Button weight="quiet" disabled={step === path} onclick={() => load(step)}>{harmless(nameOf(step)) || t('files_home')}</Button>
             {/each}
           </nav>
         {/if}
@@ -173,6 +180,14 @@
   h1 {
     font-size: var(--text-title);
     overflow-wrap: anywhere;
+  }
+  .picture {
+    display: flex;
+    align-items: center;
+    justify-content: center;
+  }
+  .picture + .card {
+    margin-top: 0;
   }
   .card {
     display: grid;

@@ -17,7 +17,7 @@
   <Card>
     {#if list && list.length > 0}
       <ul>
-        {#each list as link (link.id)}<LinkRow {link} path revoked={load} />{/each}
+        {#each list as link (link.id)}<LinkRow {link} path changed={load} />{/each}
       </ul>
     {:else}
       <p>{list ? t('share_none') : t('loading')}</p>

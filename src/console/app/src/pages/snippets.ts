@@ -1,6 +1,6 @@
 // Examples for other programs that access the same files, with the address of this server and the name of the user.
 import type { CreatedKey, KeyLimits } from '../api/types'
-import type { Word } from '../words/words'
+import { quoted, type Word } from '../words/words'
 
 export interface Snippet {
   title: Word
@@ -23,6 +23,12 @@ export function snippets(user: string, drive: string, s3: string, key: CreatedKe
   const place = `${bucket}/${prefix}`
   const copied = key.read_only ? [`onggi:${place}`, 'photos'] : ['photos', `onggi:${place}photos`]
   return [
+    {
+      title: 'connect_sync',
+      note: 'connect_sync_text',
+      text: `onggi drive login ${quoted(origin)} --user ${quoted(user)}
+onggi drive sync ~/Documents /Documents`,
+    },
     {
       title: 'connect_curl',
       text: `curl -u ${user} --data-binary @photo.jpg \\
@@ -74,6 +80,3 @@ print(drive.files_list_folder("").entries)`,
     },
   ]
 }
-
-/** Quotes a word for the shell, if it needs that. */
-const quoted = (word: string) => (/^[\w:/.-]*$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`)

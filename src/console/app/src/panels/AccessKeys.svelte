@@ -3,6 +3,7 @@
   import type { AccessKey, CreatedKey, KeyDoor, NewKey } from '../api/types'
   import { attempt } from '../folder/actions'
   import Button from '../ui/Button.svelte'
+  import Confirm, { type Question } from '../ui/Confirm.svelte'
   import NewSecrets from '../ui/NewSecrets.svelte'
   import Row from '../ui/Row.svelte'
   import { dateTime, t } from '../words/words'
@@ -14,6 +15,7 @@
   const { door, buckets, chosen = '', made = () => {} }: Props = $props()
   let keys = $state.raw<AccessKey[]>([])
   let created = $state.raw<CreatedKey | null>(null)
+  let question = $state.raw<Question | null>(null)
 
   const load = () => attempt(async () => (keys = await door.list()))
   void load()
@@ -26,14 +28,17 @@
       return created
     })
 
-  const remove = (key: AccessKey) =>
-    attempt(async () => {
-      await door.remove(key.access_key)
+  function remove({ access_key }: AccessKey, name: string) {
+    const run = async () => {
+      await door.remove(access_key)
+      if (created?.access_key === access_key) created = null
       await load()
-    })
+    }
+    question = { title: t('access_delete_sure', { name }), text: t('access_delete_text'), action: t('delete'), danger: true, run }
+  }
 
   const isExpired = ({ expires }: AccessKey) => expires !== undefined && new Date(expires) <= new Date()
-  const marks = (key: AccessKey) => [...(key.enabled ? [] : [t('access_off')]), ...(isExpired(key) ? [t('access_expired')] : [])]
+  const marks = (key: AccessKey) => [...(key.enabled ? [] : [t(key.iam_user === undefined ? 'access_off' : 'server_disabled')]), ...(isExpired(key) ? [t('access_expired')] : [])]
 </script>
 
 <ul>
@@ -51,7 +56,7 @@
           <p>{inOneLine(key)}</p>
         {/if}
       {/snippet}
-      <Button danger aria-label={t('access_delete', { name })} onclick={() => remove(key)}>{t('delete')}</Button>
+      <Button danger aria-label={t('access_delete', { name })} onclick={() => remove(key, name)}>{t('delete')}</Button>
     </Row>
   {/each}
 </ul>
@@ -61,6 +66,7 @@
   {/if}
 {/key}
 <NewKeyForm {create} {buckets} only={chosen} />
+{#if question}<Confirm {question} close={() => (question = null)} />{/if}
 
 <style>
   /* Otherwise a policy would make the list wider than the page. */

@@ -1,6 +1,7 @@
 <!-- Renders the dialog that is open. -->
 <script lang="ts">
   import { dialogs } from '../app/dialogs.svelte'
+  import { toasts } from '../app/toasts.svelte'
   import * as actions from '../folder/actions'
   import Conflict from '../upload/Conflict.svelte'
   import FilesFromApps from '../upload/FilesFromApps.svelte'
@@ -15,6 +16,11 @@
 
   const open = $derived(dialogs.open)
   const close = dialogs.close
+
+  function unloaded(error: unknown): undefined {
+    close()
+    toasts.failed(error)
+  }
 </script>
 
 {#if open?.is === 'new folder'}
@@ -29,7 +35,10 @@
 {:else if open?.is === 'versions'}
   <Versions entry={open.entry} {close} />
 {:else if open?.is === 'preview'}
-  <Preview entry={open.entry} among={open.among} {close} />
+  <Preview entry={open.entry} among={open.among} {close} editorOf={actions.editorOf} />
+{:else if open?.is === 'edit'}
+  {@const { entry } = open}
+  {#await import('./Editor.svelte').catch(unloaded) then loaded}{#if loaded}<loaded.default {entry} {close} />{/if}{/await}
 {:else if open?.is === 'rewind'}
   <Rewind folder={open.folder} {close} />
 {:else if open?.is === 'keys'}

@@ -1,4 +1,4 @@
-<!-- A share link with its URL and its limits. It can be revoked. -->
+<!-- A share link with its URL and its limits. It can be changed and revoked. -->
 <script lang="ts">
   import * as links from '../api/links'
   import type { ShareLink } from '../api/types'
@@ -6,11 +6,13 @@
   import { attempt } from '../folder/actions'
   import Button from '../ui/Button.svelte'
   import QrCode from '../ui/QrCode.svelte'
-  import { dateTime, t } from '../words/words'
+  import { dateTime, harmless, t } from '../words/words'
+  import LinkTerms from './LinkTerms.svelte'
 
-  const { link, path = false, revoked }: { link: ShareLink; path?: boolean; revoked: () => void } = $props()
+  const { link, path = false, changed }: { link: ShareLink; path?: boolean; changed: () => void } = $props()
 
   let scanned = $state(false)
+  let editing = $state(false)
   const limits = $derived(
     [
       t(`role_${link.role}`),
@@ -24,12 +26,12 @@
     attempt(async () => {
       await links.revoke(link.id)
       toasts.say(t('share_revoked'))
-      revoked()
+      changed()
     })
 </script>
 
 <li>
-  {#if path}<p class="path">{link.path ?? t('share_gone')}</p>{/if}
+  {#if path}<p class="path">{harmless(link.path ?? t('share_gone'))}</p>{/if}
   {#if link.url}
     <input type="text" readonly value={link.url} aria-label={t('share_link')} onfocus={(event) => event.currentTarget.select()} />
   {/if}
@@ -40,8 +42,10 @@
       <Button onclick={() => copyText(url)}>{t('copy_text')}</Button>
       <Button aria-expanded={scanned} onclick={() => (scanned = !scanned)}>{t('share_qr')}</Button>
     {/if}
+    <Button aria-expanded={editing} onclick={() => (editing = !editing)}>{t('edit')}</Button>
     <Button danger onclick={revoke}>{t('share_revoke')}</Button>
   </div>
+  {#if editing}<LinkTerms {link} saved={() => ((editing = false), changed())} />{/if}
   {#if scanned && link.url}<QrCode text={link.url} label={t('share_qr')} />{/if}
 </li>
 

@@ -4,15 +4,24 @@
   import * as files from '../api/files'
   import type { Entry, FileEntry } from '../api/types'
   import { kindOf } from '../folder/kind'
+  import Button from '../ui/Button.svelte'
   import Dialog from '../ui/Dialog.svelte'
   import Icon from '../ui/Icon.svelte'
   import IconButton from '../ui/IconButton.svelte'
   import { bytes, t } from '../words/words'
+  import Media from './Media.svelte'
   import PdfFrame from './PdfFrame.svelte'
   import TextView from './TextView.svelte'
 
-  type Props = { entry: FileEntry; among: Entry[]; close: () => void; addressOf?: (path: string, inline: boolean) => string }
-  const { entry, among, close, addressOf = (path, inline) => files.contentAddress(path, { inline }) }: Props = $props()
+  interface Props {
+    entry: FileEntry
+    among: Entry[]
+    close: () => void
+    addressOf?: (path: string, inline: boolean) => string
+    /** Returns how to open the editor for a file, if it can be edited. */
+    editorOf?: (file: FileEntry) => (() => void) | undefined
+  }
+  const { entry, among, close, editorOf, addressOf = (path, inline) => files.contentAddress(path, { inline }) }: Props = $props()
 
   const list = $derived(among.filter((other) => other.type === 'file'))
   // svelte-ignore state_referenced_locally
@@ -20,6 +29,7 @@
   let zoomed = $state(false)
   const index = $derived(list.findIndex((other) => other.id === shown.id))
   const kind = $derived(kindOf(shown))
+  const edit = $derived(editorOf?.(shown))
   const address = $derived(addressOf(shown.path, true))
 
   function step(by: number) {
@@ -41,12 +51,9 @@
     <div class={['stage', kind, { zoomed }]}>
       {#key shown.id}
         {#if kind === 'image'}
-          <button type="button" class="zoom" onclick={() => (zoomed = !zoomed)}><img src={address} alt={shown.name} /></button>
-        {:else if kind === 'video'}
-          <!-- svelte-ignore a11y_media_has_caption -->
-          <video src={address} controls></video>
-        {:else if kind === 'audio'}
-          <audio src={address} controls></audio>
+          <button type="button" class="zoom" onclick={() => (zoomed = !zoomed)}><Media {kind} {address} name={shown.name} /></button>
+        {:else if kind === 'video' || kind === 'audio'}
+          <Media {kind} {address} name={shown.name} />
         {:else if kind === 'pdf'}
           <PdfFrame {address} name={shown.name} />
         {:else if kind === 'text' || kind === 'markdown'}
@@ -59,6 +66,7 @@
     <div class="foot">
       <IconButton icon="left" label={t('preview_previous')} disabled={index <= 0} onclick={() => step(-1)} />
       <a href={addressOf(shown.path, false)} download={shown.name}><Icon name="download" size={18} />{t('download')} ({bytes(shown.size)})</a>
+      {#if edit}<Button onclick={edit}><Icon name="pen" size={18} />{t('edit')}</Button>{/if}
       <IconButton icon="right" label={t('preview_next')} disabled={index < 0 || index >= list.length - 1} onclick={() => step(1)} />
     </div>
   </div>
@@ -88,19 +96,10 @@
     border: 0;
     cursor: zoom-in;
   }
-  .zoom img,
-  video {
-    max-width: 100%;
-    max-height: 66dvh;
-  }
   .zoomed .zoom {
     width: auto;
     height: auto;
     cursor: zoom-out;
-  }
-  .zoomed img {
-    max-width: none;
-    max-height: none;
   }
   .text,
   .markdown,

@@ -63,7 +63,7 @@
   {#if existing.length > 0}
     <h3>{t('share_existing')}</h3>
     <ul>
-      {#each existing as link (link.id)}<LinkRow {link} revoked={load} />{/each}
+      {#each existing as link (link.id)}<LinkRow {link} changed={load} />{/each}
     </ul>
   {/if}
 </Dialog>

@@ -2,6 +2,7 @@
 <script lang="ts">
   import { inWords } from '../words/errors'
   import { t } from '../words/words'
+  import { decoded } from './decode'
 
   const { address, isMarkdown }: { address: string; isMarkdown: boolean } = $props()
   const SHOWN_BYTES = 512 * 1024
@@ -13,9 +14,10 @@
     // Range requests for an empty file are answered with 416.
     if (response.status === 416) return { text: '', cut: false }
     if (!response.ok) throw new Error(String(response.status))
-    const content = await response.text()
+    const content = new Uint8Array(await response.arrayBuffer())
     const total = Number(/\/(\d+)$/.exec(response.headers.get('Content-Range') ?? '')?.[1] ?? 0)
-    return { text: content, cut: total > SHOWN_BYTES }
+    const cut = total > SHOWN_BYTES
+    return { text: decoded(content, cut).text, cut }
   }
 </script>
 

@@ -1,4 +1,4 @@
-<!-- Administration of one user: quota, password, access keys, disabling and deleting. -->
+<!-- Administration of one user: usage, quota, password, access keys, disabling and deleting. -->
 <script lang="ts">
   import { untrack } from 'svelte'
   import * as admin from '../api/admin'
@@ -11,6 +11,7 @@
   import SizeField from '../ui/SizeField.svelte'
   import { t } from '../words/words'
   import AccessKeys from './AccessKeys.svelte'
+  import Usage from './Usage.svelte'
 
   type Props = { user: admin.User; buckets: string[]; close: () => void; changed: () => Promise<unknown>; remove: () => void }
   const { user, buckets, close, changed, remove }: Props = $props()
@@ -36,6 +37,7 @@
 </script>
 
 <Dialog title={user.name} {close}>
+  <Usage load={() => admin.usage(user.name)} />
   <ShortForm submit={setQuota}>
     <SizeField label={t('user_quota')} bind:bytes={quota} />
     <Button type="submit">{t('save')}</Button>

@@ -10,6 +10,9 @@ export function isBucketName(name: string): boolean {
   return /^[a-z\d][a-z\d.-]{1,61}[a-z\d]$/.test(name) && !name.includes('..') && !/^\d+(\.\d+){3}$/.test(name) && !isReserved
 }
 
+/** Returns the names in a typed list, each once. */
+export const namesIn = (typed: string): string[] => [...new Set(typed.split(/[\s,;]+/).filter(Boolean))]
+
 /** Returns what the key may do, and until when, or an empty text if it has all rights of its user. */
 export function inOneLine({ policy, iam_user, expires }: AccessKey): string {
   const parts = [
@@ -66,7 +69,7 @@ const READING = ['s3:GetObject*', 's3:ListMultipartUploadParts']
 const WRITING = ['s3:GetObject*', 's3:PutObject*', 's3:DeleteObject*', 's3:RenameObject', 's3:AbortMultipartUpload', 's3:ListMultipartUploadParts']
 
 /** Returns the policy that the server makes for these limits (`Reach::to_policy`). */
-function policyOf({ buckets, prefix, read_only }: KeyLimits) {
+export function policyOf({ buckets, prefix, read_only }: KeyLimits) {
   const names = (buckets.length > 0 ? buckets : ['*']).map((name) => ARN + name)
   const pattern = `${prefix.replace(/[*?$]/g, '${$&}')}*`
   const allow = (Action: string[], Resource: string[]) => ({ Effect: 'Allow', Action, Resource })

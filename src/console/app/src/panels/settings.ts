@@ -1,6 +1,7 @@
 // Forms for the settings of a bucket: what people choose, and the S3 document for it.
 // Invariant: a form shows only a document that it would write itself. People see all others as they are.
 import type { Setting } from '../api/buckets'
+import { element, text, textOf, textsOf } from '../api/xml'
 import { isSame } from './limits'
 
 export interface Form<T> {
@@ -38,17 +39,6 @@ function isSameJson(one: string, other: string): boolean {
     return false
   }
 }
-
-const marks: Record<string, string> = { '&': '&amp;', '<': '&lt;', '>': '&gt;', '"': '&quot;' }
-const characters = Object.fromEntries(Object.entries(marks).map(([character, mark]) => [mark, character]))
-
-const text = (name: string, value: string) => `<${name}>${value.replace(/[&<>"]/g, (character) => marks[character] ?? '')}</${name}>`
-const element = (name: string, ...inside: string[]) => `<${name}>${inside.join('')}</${name}>`
-
-/** Returns the texts of all elements of this name. */
-const textsOf = (document: string, name: string) =>
-  [...document.matchAll(new RegExp(`<${name}>([^<]*)</${name}>`, 'g'))].map(([, found = '']) => found.replace(/&\w+;/g, (mark) => characters[mark] ?? mark))
-const textOf = (document: string, name: string) => textsOf(document, name)[0] ?? ''
 
 const arn = 'arn:aws:s3:'
 
@@ -137,6 +127,14 @@ export const copies: Form<{ bucket: string; region: string; existing: boolean }>
     // S3 demands a role. Here, copies are made with the rights of the owner.
     return bucket ? element('ReplicationConfiguration', text('Role', 'arn:aws:iam::0:role/copies'), element('Rule', ...rule)) : ''
   },
+}
+
+export const website: Form<{ on: boolean; index: string; error: string }> = {
+  setting: 'website',
+  blank: { on: false, index: 'index.html', error: '' },
+  read: (document) => ({ on: true, index: textOf(document, 'Suffix'), error: textOf(document, 'Key') }),
+  write: ({ on, index, error }) =>
+    on ? element('WebsiteConfiguration', element('IndexDocument', text('Suffix', index)), error && element('ErrorDocument', text('Key', error))) : '',
 }
 
 export const cors: Form<{ origins: string; writes: boolean }> = {

@@ -12,6 +12,7 @@
 <style>
   section {
     display: grid;
+    grid-template-columns: minmax(0, 1fr);
     gap: var(--gap-3);
     max-width: 46rem;
     padding: var(--gap-4) var(--gap-5);

@@ -1,12 +1,12 @@
 <!-- A choice between a few values, with its label. -->
 <script lang="ts" generics="T extends string | number">
-  type Props = { label: string; value: T; options: readonly (readonly [value: T, text: string])[]; onchange?: () => void }
-  let { label, value = $bindable(), options, onchange }: Props = $props()
+  type Props = { label: string; value: T; options: readonly (readonly [value: T, text: string])[]; required?: boolean; onchange?: () => void }
+  let { label, value = $bindable(), options, required, onchange }: Props = $props()
 </script>
 
 <label>
   {label}
-  <select bind:value {onchange}>
+  <select bind:value {required} {onchange}>
     {#each options as [option, text] (option)}<option value={option}>{text}</option>{/each}
   </select>
 </label>

@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { Snippet } from 'svelte'
   import IconButton from './IconButton.svelte'
-  import { t } from '../words/words'
+  import { harmless, t } from '../words/words'
 
   type Props = { title: string; close: () => void; key?: (event: KeyboardEvent) => void; side?: boolean; wide?: boolean; children: Snippet }
   const { title, close, key, side = false, wide = false, children }: Props = $props()
@@ -26,11 +26,15 @@
   onkeydown={(event) => {
     event.stopPropagation()
     key?.(event)
+    if (event.key !== 'Escape' || event.isComposing) return
+    // Left to the browser, a repeated Escape closes a dialog that still has a question, and those below it.
+    event.preventDefault()
+    close()
   }}
 >
   <div class="inside">
     <header>
-      <h2 {id}>{title}</h2>
+      <h2 {id}>{harmless(title)}</h2>
       <IconButton icon="close" label={t('close')} onclick={close} />
     </header>
     {@render children()}
@@ -66,6 +70,7 @@
   }
   .inside {
     display: grid;
+    grid-template-columns: minmax(0, 1fr);
     gap: var(--gap-4);
     padding: var(--gap-4) var(--gap-5) var(--gap-5);
   }

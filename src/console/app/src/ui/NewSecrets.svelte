@@ -45,4 +45,9 @@
     overflow-wrap: anywhere;
     user-select: all;
   }
+  @media (max-width: 40rem) {
+    dl {
+      grid-template-columns: minmax(0, 1fr);
+    }
+  }
 </style>

@@ -31,5 +31,6 @@
   }
   h1 {
     font-size: var(--text-title);
+    overflow-wrap: anywhere;
   }
 </style>

@@ -2,6 +2,7 @@
 <script lang="ts">
   import type { Snippet } from 'svelte'
   import { router } from '../app/route.svelte'
+  import { harmless } from '../words/words'
 
   /** With an `address`, the name is a link. */
   type Props = { name: string; address?: string; marks?: string[]; about?: Snippet; note: string; children?: Snippet }
@@ -9,25 +10,33 @@
 </script>
 
 <li>
-  <div>
-    <p>{#if address}<a href={address} onclick={router.follow}>{name}</a>{:else}{name}{/if}{#each marks as mark (mark)}{' '}<em>{mark}</em>{/each}</p>
+  <div class="words">
+    <p>{#if address}<a href={address} onclick={router.follow}>{harmless(name)}</a>{:else}{harmless(name)}{/if}{#each marks as mark (mark)}{' '}<em>{mark}</em>{/each}</p>
     {@render about?.()}
-    <p class="note">{note}</p>
+    {#if note}<p class="note">{harmless(note)}</p>{/if}
   </div>
-  {@render children?.()}
+  {#if children}<div class="actions">{@render children()}</div>{/if}
 </li>
 
 <style>
   li {
     display: flex;
+    flex-wrap: wrap;
     align-items: center;
     justify-content: space-between;
-    gap: var(--gap-3);
+    gap: var(--gap-1) var(--gap-3);
     padding: var(--gap-2) 0;
     border-top: 1px solid var(--line);
   }
-  div {
-    flex: 1;
+  .actions {
+    position: relative;
+    display: flex;
+    flex-wrap: wrap;
+    align-items: center;
+    gap: var(--gap-2);
+  }
+  .words {
+    flex: 1 1 9rem;
     min-width: 0;
     overflow-wrap: anywhere;
   }

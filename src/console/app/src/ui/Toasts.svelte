@@ -4,9 +4,18 @@
   import { t } from '../words/words'
   import Button from './Button.svelte'
   import IconButton from './IconButton.svelte'
+
+  /** A dialog covers the page, so a new message is raised above it. */
+  function raised(box: HTMLElement) {
+    const isCovered = toasts.list.length > 0 && document.querySelector('dialog[open]') !== null
+    box.popover = null
+    if (!isCovered) return
+    box.popover = 'manual'
+    box.showPopover()
+  }
 </script>
 
-<div class="toasts" role="status" aria-live="polite">
+<div class="toasts" role="status" aria-live="polite" {@attach raised}>
   {#each toasts.list as toast (toast.id)}
     <div class={['toast', { bad: toast.bad }]}>
       <p>{toast.text}</p>
@@ -30,6 +39,16 @@
     gap: var(--gap-2);
     width: max-content;
     max-width: calc(100vw - 2rem);
+  }
+  /* On phones, the buttons of a dialog are at the bottom. */
+  .toasts:popover-open {
+    inset: var(--gap-4) auto auto 50%;
+    margin: 0;
+    padding: 0;
+    overflow: visible;
+    color: inherit;
+    background: none;
+    border: 0;
   }
   .toast {
     display: flex;

@@ -3,6 +3,7 @@
   import Icon from '../ui/Icon.svelte'
   import { t } from '../words/words'
   import type { Door } from './door'
+  import { isTyping } from './dropped'
   import { receive } from './receive'
 
   /** Without a `door`, the files go to the user's drive, or to the link that is open. */
@@ -24,7 +25,7 @@
   }
 
   function onpaste(event: ClipboardEvent) {
-    if (event.target instanceof HTMLInputElement || !hasFiles(event.clipboardData)) return
+    if (isTyping(event) || !hasFiles(event.clipboardData)) return
     event.preventDefault()
     receive(folder, event.clipboardData, door)
   }

@@ -4,13 +4,20 @@
   import { nameOf } from '../folder/path'
   import Button from '../ui/Button.svelte'
   import IconButton from '../ui/IconButton.svelte'
-  import { bytes, span, t } from '../words/words'
+  import { bytes, harmless, span, t } from '../words/words'
   import { tray, type Upload } from './tray.svelte'
 
   const SHOWN_MAX = 200
   let folded = $state(false)
   const left = $derived(tray.speed > 0 ? span((tray.total - tray.sent) / tray.speed) : '')
-  const title = $derived(tray.active > 0 ? t('tray_left', { count: tray.active }) : t('tray_done'))
+  const hasRows = $derived(tray.uploads.length + tray.refused.length > 0)
+  const title = $derived.by(() => {
+    if (tray.active > 0) return t('tray_left', { count: tray.active })
+    const count = (state: Upload['state']) => tray.uploads.filter((upload) => upload.state === state).length
+    const failed = count('failed') + tray.refused.length
+    if (failed > 0) return t('tray_some_failed', { count: failed })
+    return count('paused') > 0 ? t('tray_some_paused', { count: count('paused') }) : t('tray_done')
+  })
   // Uploads that need the user come first, finished ones last.
   const rank = { failed: 0, asking: 1, running: 2, paused: 3, waiting: 4, skipped: 5, done: 6 }
   const shown = $derived([...tray.uploads].sort((a, b) => rank[a.state] - rank[b.state]).slice(0, SHOWN_MAX))
@@ -38,31 +45,43 @@
 
 <svelte:window {onbeforeunload} />
 
-{#if tray.uploads.length > 0 || tray.interrupted.length > 0}
+{#if hasRows || tray.interrupted.length > 0}
   <section aria-label={t('tray_title')}>
     <header>
       <div>
-        <h2>{tray.uploads.length > 0 ? title : t('tray_title')}</h2>
-        {#if tray.active > 0 && left}<p>{t('tray_speed', { speed: bytes(tray.speed), left })}</p>{/if}
+        <h2>{hasRows ? title : t('tray_title')}</h2>
+        {#if tray.active > 0 && tray.isOffline}
+          <p role="status">{t('tray_offline')}</p>
+        {:else if tray.active > 0 && left}
+          <p>{t('tray_speed', { speed: bytes(tray.speed), left })}</p>
+        {/if}
       </div>
       <IconButton icon={folded ? 'up' : 'down'} label={t('tray_fold')} aria-expanded={!folded} onclick={() => (folded = !folded)} />
     </header>
     {#if tray.active > 0}<progress aria-label={t('tray_title')} max={tray.total || 1} value={tray.sent}></progress>{/if}
-    <p class="only-read-aloud" role="status">{tray.uploads.length > 0 ? title : ''}</p>
+    <p class="only-read-aloud" role="status">{hasRows ? title : ''}</p>
     {#if !folded}
       <!-- svelte-ignore a11y_no_noninteractive_tabindex -->
       <ul tabindex="0" aria-label={t('tray_title')}>
         {#each tray.interrupted as kept (kept.session)}
           <li>
             <div class="words">
-              <p class="name">{nameOf(kept.path)}</p>
+              <p class="name">{harmless(nameOf(kept.path))}</p>
               <p class="state">{t('tray_interrupted')}</p>
             </div>
             <IconButton icon="close" label={t('tray_cancel', { name: nameOf(kept.path) })} onclick={() => attempt(() => tray.dismiss(kept))} />
           </li>
         {/each}
+        {#each tray.refused.slice(0, SHOWN_MAX) as refusal (refusal)}
+          <li data-state="failed">
+            <div class="words">
+              <p class="name">{harmless(refusal.path)}</p>
+              <p class="state">{t('tray_failed', { problem: refusal.problem })}</p>
+            </div>
+          </li>
+        {/each}
         {#each shown as upload (upload)}
-          {@const name = nameOf(upload.path)}
+          {@const name = harmless(nameOf(upload.path))}
           <li data-state={upload.state}>
             <div class="words">
               <p class="name" title={upload.path}>{name}</p>
@@ -84,7 +103,7 @@
           </li>
         {/each}
       </ul>
-      {#if tray.active === 0 && tray.uploads.length > 0}<Button weight="quiet" onclick={() => tray.clear()}>{t('tray_clear')}</Button>{/if}
+      {#if tray.active === 0 && hasRows}<Button weight="quiet" onclick={() => tray.clear()}>{t('tray_clear')}</Button>{/if}
     {/if}
   </section>
 {/if}

@@ -4,6 +4,8 @@ export interface Found {
   path: string
   /** `null` for a folder. */
   file: File | null
+  /** The browser could not read it, like a link to nothing, or a folder that the user may not open. */
+  isUnreadable?: true
 }
 
 /** Must be called during the event, because the data of a drop is empty afterwards. */
@@ -17,8 +19,15 @@ export function foundInPicker(files: Iterable<File>): Found[] {
   return [...files].map((file) => ({ path: file.webkitRelativePath || file.name, file }))
 }
 
-async function below(entry: FileSystemEntry, prefix: string): Promise<Found[]> {
+/** Whether a paste is meant for a text field. */
+export const isTyping = ({ target }: Event): boolean => target instanceof HTMLInputElement || target instanceof HTMLTextAreaElement
+
+function below(entry: FileSystemEntry, prefix: string): Promise<Found[]> {
   const path = prefix + entry.name
+  return read(entry, path).catch(() => [{ path, file: null, isUnreadable: true }])
+}
+
+async function read(entry: FileSystemEntry, path: string): Promise<Found[]> {
   if (entry.isFile) {
     const file = await new Promise<File>((resolve, reject) => (entry as FileSystemFileEntry).file(resolve, reject))
     return [{ path, file }]

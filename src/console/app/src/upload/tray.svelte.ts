@@ -2,6 +2,7 @@
 // Owns: their order, pauses, retries, and questions about existing names. Does not own: sending the data (`transfer`).
 import { ApiError } from '../api/http'
 import { inWords } from '../words/errors'
+import { t } from '../words/words'
 import type { Door } from './door'
 import type { Found } from './dropped'
 import { Rate } from './rate'
@@ -12,6 +13,7 @@ const RUNNING_MAX = 3
 const RETRIES_MAX = 8
 const RETRY_MS = 1000
 const RETRY_MS_MAX = 30_000
+const PROBE_MS = 2000
 
 export type UploadState = 'waiting' | 'running' | 'paused' | 'asking' | 'done' | 'skipped' | 'failed'
 export type Choice = 'replace' | 'keep both' | 'skip'
@@ -35,6 +37,10 @@ class Tray {
   uploads = $state.raw<Upload[]>([])
   /** Uploads of an earlier visit. They continue when the user selects the files again. */
   interrupted = $state.raw<Remembered[]>([])
+  /** Folders that could not be made, and entries that could not be read. They cannot be retried. */
+  refused = $state.raw<{ path: string; problem: string }[]>([])
+  /** Whether uploads wait because the server cannot be reached. */
+  isOffline = $state(false)
   speed = $state(0)
   asking = $derived(this.uploads.find((upload) => upload.state === 'asking'))
   total = $derived(this.uploads.reduce((sum, upload) => sum + upload.file.size, 0))
@@ -45,6 +51,7 @@ class Tray {
   #forAll: Choice | null = null
   #rate = new Rate()
   #travelled = 0
+  #probing: Promise<boolean> | null = null
 
   /** Sets the destination of uploads that name no other. Must be called first. */
   leadTo(door: Door): void {
@@ -61,8 +68,10 @@ class Tray {
 
   async add(folder: string, coming: Found[] | Promise<Found[]>, door = this.#home): Promise<void> {
     const found = await coming
-    for (const { path, file } of found) {
-      if (!file) await door.makeFolder(`${folder}/${path}`)
+    const refuse = (path: string, problem: string) => (this.refused = [...this.refused, { path, problem }])
+    for (const { path, file, isUnreadable } of found) {
+      if (isUnreadable) refuse(path, t('tray_unreadable'))
+      else if (!file) await door.makeFolder(`${folder}/${path}`).catch((error: unknown) => refuse(path, inWords(error)))
     }
     const uploads = found.flatMap(({ path, file }) => (file ? [new Upload(door, file, `${folder}/${path}`)] : []))
     if (this.active === 0) this.#forAll = null
@@ -94,6 +103,7 @@ class Tray {
   /** Removes finished uploads from the list. */
   clear(): void {
     this.uploads = this.uploads.filter((upload) => !['done', 'skipped'].includes(upload.state))
+    this.refused = []
   }
 
   async dismiss(kept: Remembered): Promise<void> {
@@ -129,9 +139,28 @@ class Tray {
       upload.sent = upload.file.size
       upload.state = 'done'
     } catch (error) {
+      const wasOffline = !signal.aborted && error instanceof ApiError && error.status === 0 && (await this.#reconnected())
+      if (!signal.aborted && wasOffline) return this.#run(upload)
       if (!signal.aborted) this.#failed(upload, error)
     }
     this.#fill()
+  }
+
+  /**
+   * Waits until the server answers, and returns whether it did not at first. A request also ends without an answer if
+   * its file cannot be read, for which waiting does not help.
+   */
+  #reconnected(): Promise<boolean> {
+    const probe = async () => {
+      while (this.active > 0 && !(await isReachable())) {
+        this.isOffline = true
+        await new Promise((resolve) => setTimeout(resolve, PROBE_MS))
+      }
+      const wasOffline = this.isOffline
+      this.isOffline = false
+      return wasOffline
+    }
+    return (this.#probing ??= probe().finally(() => (this.#probing = null)))
   }
 
   /** Checks whether the name of a large file exists before it is sent. The upload of a small file checks it, too. */
@@ -188,6 +217,8 @@ class Tray {
     }
   }
 }
+
+const isReachable = () => fetch('/favicon.svg', { method: 'HEAD', cache: 'no-store' }).then(() => true, () => false)
 
 const isOf = (kept: Remembered, { door, path, file }: Upload) => isAt(kept, door) && sameFile(kept, path, file)
 

@@ -29,8 +29,14 @@ export function t(word: Word, holes: Holes = {}): string {
 }
 
 function shown(value: string | number | undefined): string {
-  return typeof value === 'number' ? value.toLocaleString(language) : (value ?? '')
+  return typeof value === 'number' ? value.toLocaleString(language) : harmless(value ?? '')
 }
+
+/** Replaces the characters that reorder the text after them, with which `a\u202Egpj.exe` would look like a picture. */
+export const harmless = (name: string): string => name.replace(/[\u202a-\u202e\u2066-\u2069]/g, '\ufffd')
+
+/** Quotes a word for the shell, if it needs that. */
+export const quoted = (word: string): string => (/^[\w:/.-]*$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`)
 
 const byteUnits = ['B', 'kB', 'MB', 'GB', 'TB', 'PB']
 
@@ -40,13 +46,26 @@ export function bytes(count: number): string {
   return `${value.toLocaleString(language, { maximumFractionDigits: value < 10 && unit > 0 ? 1 : 0 })} ${byteUnits[unit]}`
 }
 
+/** Returns a difference of sizes with its sign. */
+export const change = (count: number): string => `${count < 0 ? '−' : '+'}${bytes(Math.abs(count))}`
+
 const dayAndTime = new Intl.DateTimeFormat(language, { dateStyle: 'medium', timeStyle: 'short' })
 const timeOnly = new Intl.DateTimeFormat(language, { timeStyle: 'short' })
 const dayOnly = new Intl.DateTimeFormat(language, { day: 'numeric', month: 'short', year: 'numeric' })
+const dayInUtc = new Intl.DateTimeFormat(language, { day: 'numeric', month: 'short', timeZone: 'UTC' })
+const withSeconds = new Intl.DateTimeFormat(language, { hour: '2-digit', minute: '2-digit', second: '2-digit', hourCycle: 'h23' })
 
-export function dateTime(text: string): string {
-  return dayAndTime.format(new Date(text))
+export function dateTime(time: string | number): string {
+  return dayAndTime.format(new Date(time))
 }
+
+/** For a day without a time, like `2026-09-28`, which must not become another one in the local time zone. */
+export const utcDay = (day: string): string => dayInUtc.format(new Date(day))
+
+/** Returns the day in local time, as a date field has it. */
+export const localDay = (time: Date): string => new Date(time.getTime() - time.getTimezoneOffset() * 60_000).toISOString().slice(0, 10)
+
+export const clock = (ms: number): string => withSeconds.format(ms)
 
 /** A short form for lists: the time if it was today, otherwise the date. */
 export function shortDate(text: string): string {
@@ -54,6 +73,7 @@ export function shortDate(text: string): string {
   return (date.toDateString() === new Date().toDateString() ? timeOnly : dayOnly).format(date)
 }
 
+const DAY_SECONDS = 86_400
 const spanUnits: [Word, number][] = [
   ['span_hours', 3600],
   ['span_minutes', 60],
@@ -62,6 +82,7 @@ const spanUnits: [Word, number][] = [
 
 /** Returns a duration in its largest unit. */
 export function span(seconds: number): string {
+  if (seconds >= 2 * DAY_SECONDS) return t('span_days', { count: Math.round(seconds / DAY_SECONDS) })
   const [word, length] = spanUnits.find(([, length]) => seconds >= length) ?? ['span_seconds', 1]
   return t(word as Word, { count: Math.max(1, Math.round(seconds / length)) })
 }

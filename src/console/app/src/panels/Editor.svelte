@@ -1,0 +1,123 @@
+<!-- Edits a text file. Invariant: saving never replaces a revision other than the one that was read. -->
+<script lang="ts">
+  import * as files from '../api/files'
+  import { ApiError, errorOf } from '../api/http'
+  import type { FileEntry } from '../api/types'
+  import { asked } from '../app/asked.svelte'
+  import { lookAgain } from '../app/live'
+  import { toasts } from '../app/toasts.svelte'
+  import { isEditable, kindOf } from '../folder/kind'
+  import Button from '../ui/Button.svelte'
+  import Confirm from '../ui/Confirm.svelte'
+  import Dialog from '../ui/Dialog.svelte'
+  import Notice from '../ui/Notice.svelte'
+  import Waiting from '../ui/Waiting.svelte'
+  import { send } from '../upload/request'
+  import { inWords } from '../words/errors'
+  import { t } from '../words/words'
+  import { decoded } from './decode'
+
+  const { entry, close }: { entry: FileEntry; close: () => void } = $props()
+  let text = $state('')
+  let previewing = $state(false)
+  let saving = $state(false)
+  let leaving = $state(false)
+  let refusal = $state.raw<unknown>(null)
+
+  const read = asked(async () => {
+    const file = (await files.metadata(entry.id)) as FileEntry
+    if (!isEditable(file)) throw new ApiError(400, 'too_large', t('edit_not_possible'))
+    const response = await fetch(files.contentAddress(file.id, { rev: file.rev })).catch(() => Promise.reject(new ApiError(0, 'offline', '')))
+    if (!response.ok) throw errorOf(response.status, await response.text())
+    const content = new Uint8Array(await response.arrayBuffer())
+    const { text: written, encoding } = decoded(content)
+    // Saving would damage what could not be read.
+    if (encoding === 'unknown' || written.includes('\0')) throw new ApiError(400, 'not_text', t('edit_not_possible'))
+    // A text area knows only one kind of line ending.
+    text = written.replace(/\r\n?/g, '\n')
+    return { file, encoding, before: text, mark: content.slice(0, 3).join() === '239,187,191' ? '\ufeff' : '', ending: written.includes('\r\n') ? '\r\n' : '\n' }
+  })
+  const isChanged = $derived(read.value !== undefined && text !== read.value.before)
+  const isStale = $derived(refusal instanceof ApiError && [404, 409].includes(refusal.status))
+
+  /** `asCopy`: beside the file, if somebody else has changed it. */
+  async function save(asCopy = false) {
+    if (!read.value || saving || !isChanged) return
+    const { file, mark, ending } = read.value
+    const query = files.naming(file.path)
+    for (const [name, value] of Object.entries({ uploadType: 'media', mode: 'update', rev: file.rev, autorename: String(asCopy) })) query.set(name, value)
+    saving = true
+    try {
+      const body = new Blob([mark, text.replaceAll('\n', ending)])
+      const answer = await send({ method: 'POST', url: `/files/upload?${query}`, body, headers: { 'Content-Type': file.mime_type }, signal: new AbortController().signal })
+      if (answer.status >= 300) throw errorOf(answer.status, answer.body)
+      const { name } = JSON.parse(answer.body) as FileEntry
+      close()
+      toasts.say(t('edit_saved', { name }))
+      lookAgain()
+    } catch (error) {
+      refusal = error
+    }
+    saving = false
+  }
+
+  const leave = () => (isChanged ? (leaving = true) : close())
+
+  function key(event: KeyboardEvent) {
+    if (event.key !== 's' || !(event.ctrlKey || event.metaKey)) return
+    event.preventDefault()
+    void save()
+  }
+
+  function focused(area: HTMLTextAreaElement) {
+    area.focus()
+    area.setSelectionRange(0, 0)
+  }
+</script>
+
+<svelte:window onbeforeunload={(event) => isChanged && event.preventDefault()} />
+
+<Dialog title={entry.name} close={leave} {key} wide>
+  <Waiting answer={read} />
+  {#if read.value}
+    {#if read.value.encoding !== 'utf-8'}<Notice tone="warn">{t('edit_encoding', { encoding: read.value.encoding.toUpperCase() })}</Notice>{/if}
+    <textarea aria-label={t('edit_text')} spellcheck="false" hidden={previewing} readonly={saving} bind:value={text} {@attach focused}></textarea>
+    {#if previewing}
+      <div class="shown">{#await import('./Markdown.svelte') then { default: Markdown }}<Markdown {text} />{/await}</div>
+    {/if}
+    {#if isStale}
+      <Notice><p>{t('edit_stale')}</p><Button onclick={() => save(true)}>{t('edit_copy')}</Button></Notice>
+    {:else if refusal}
+      <Notice>{inWords(refusal)}</Notice>
+    {/if}
+    <div class="buttons">
+      {#if kindOf(entry) === 'markdown'}<Button onclick={() => (previewing = !previewing)}>{t(previewing ? 'edit' : 'preview')}</Button>{/if}
+      <Button onclick={leave}>{t('cancel')}</Button>
+      <Button weight="main" disabled={!isChanged} onclick={() => save()}>{t(saving ? 'working' : 'save')}</Button>
+    </div>
+  {/if}
+</Dialog>
+{#if leaving}
+  <Confirm question={{ title: t('edit_discard_sure'), text: t('edit_discard_text'), action: t('given_discard'), danger: true, run: async () => close() }} close={() => (leaving = false)} />
+{/if}
+
+<style>
+  textarea,
+  .shown {
+    height: 58dvh;
+    overflow: auto;
+    background: var(--surface-sunken);
+    border: 1px solid var(--line-strong);
+    border-radius: var(--radius);
+  }
+  textarea {
+    padding: var(--gap-3);
+    font: var(--text) / 1.6 var(--font-mono);
+    resize: none;
+  }
+  .buttons {
+    display: flex;
+    justify-content: flex-end;
+    gap: var(--gap-2);
+  }
+</style>
