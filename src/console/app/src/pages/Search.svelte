@@ -41,7 +41,7 @@
   {#snippet actions()}
     {#if chosen.length > 0}<EntryMenu items={menuOf(chosen, entries)} />{/if}
   {/snippet}
-  <EntryGrid {entries} {selection} {open} placeOf={(entry) => parentOf(entry.path) || t('files_home')}>
+  <EntryGrid {entries} {selection} {open} items={menuOf(chosen, entries)} placeOf={(entry) => parentOf(entry.path) || t('files_home')}>
     {#snippet empty()}
       <p role="status">{found.error ? inWords(found.error) : found.loading ? t('loading') : t('search_none', { query })}</p>
     {/snippet}
