@@ -6,6 +6,7 @@
 mod output;
 
 mod admin;
+mod backup;
 mod bucket;
 mod cluster;
 mod drive;
@@ -24,14 +25,16 @@ mod region;
 mod scrub;
 pub mod server;
 mod status;
+mod store;
 mod token;
+mod trace;
 mod user;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Context;
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 
 use crate::config::reference;
@@ -54,6 +57,9 @@ enum Command {
     /// Recover stopped nodes: restore groups that permanently lost their majority, or reset the root credentials
     #[command(subcommand)]
     Recover(recover::RecoverCommand),
+    /// Check a configuration without starting a node
+    #[command(subcommand)]
+    Config(ConfigCommand),
     /// Print the reference of all settings (docs/configuration.md)
     ConfigReference,
     /// Print the script that completes `onggi` commands in a shell
@@ -63,13 +69,43 @@ enum Command {
     ManPages { directory: PathBuf },
 }
 
+#[derive(Debug, Subcommand)]
+enum ConfigCommand {
+    /// Check the settings and the files that they name; takes the options of `onggi server`
+    Check(server::ServerArguments),
+}
+
+/// Words of other tools, and the subcommands that they stand for wherever they are not taken.
+const HABITS: [(&str, &str); 8] = [
+    ("ls", "list"),
+    ("add", "create"),
+    ("create", "add"),
+    ("rm", "delete"),
+    ("rm", "remove"),
+    ("remove", "delete"),
+    ("delete", "remove"),
+    ("info", "status"),
+];
+
+fn with_habits(command: clap::Command) -> clap::Command {
+    let taken =
+        |sub: &clap::Command| sub.get_all_aliases().chain([sub.get_name()]).map(str::to_owned).collect::<Vec<_>>();
+    let taken: Vec<String> = command.get_subcommands().flat_map(taken).collect();
+    command.mut_subcommands(|sub| {
+        let is_free = |(word, name): &(&str, &str)| *name == sub.get_name() && !taken.iter().any(|taken| taken == word);
+        let words: Vec<&str> = HABITS.into_iter().filter(is_free).map(|(word, _)| word).collect();
+        with_habits(sub).aliases(words)
+    })
+}
+
 impl Cli {
     /// Parses the arguments, runs the command and returns the exit code of the process.
     pub async fn main() -> ExitCode {
-        let cli = match Self::try_parse() {
-            Ok(cli) => cli,
-            Err(error) => return output::misused(&error),
-        };
+        let cli =
+            match with_habits(Self::command()).try_get_matches().and_then(|matches| Self::from_arg_matches(&matches)) {
+                Ok(cli) => cli,
+                Err(error) => return output::misused(&error),
+            };
         let json = match &cli.command {
             Command::Admin(arguments) => arguments.connection.json,
             Command::Drive(arguments) => arguments.json,
@@ -87,6 +123,7 @@ impl Cli {
             Command::Admin(arguments) => admin::run(arguments).await,
             Command::Drive(arguments) => drive::run(arguments).await,
             Command::Recover(command) => recover::run(command).await,
+            Command::Config(ConfigCommand::Check(arguments)) => server::check(arguments),
             Command::ConfigReference => {
                 print!("{}", reference::markdown());
                 Ok(())

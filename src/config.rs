@@ -28,7 +28,7 @@ use crate::config::drive::DriveConfig;
 use crate::config::gateway::GatewayConfig;
 use crate::config::node::NodeConfig;
 use crate::config::notifications::NotificationsConfig;
-use crate::config::observability::ObservabilityConfig;
+use crate::config::observability::{AuditConfig, ObservabilityConfig, TracesConfig};
 use crate::config::oidc::OidcConfig;
 use crate::config::regions::RegionsConfig;
 use crate::config::s3::S3Config;
@@ -54,6 +54,8 @@ pub struct Config {
     pub oidc: OidcConfig,
     pub vault: VaultConfig,
     pub observability: ObservabilityConfig,
+    pub audit: AuditConfig,
+    pub traces: TracesConfig,
 }
 
 /// The sources that the process was started with, apart from the defaults.
@@ -107,7 +109,8 @@ impl Config {
         Self::default().settings()
     }
 
-    fn settings(&self) -> Vec<Key> {
+    /// Returns the keys with their values here.
+    pub fn settings(&self) -> Vec<Key> {
         [
             self.node.settings(),
             self.s3.settings(),
@@ -122,6 +125,8 @@ impl Config {
             self.oidc.settings(),
             self.vault.settings(),
             self.observability.settings(),
+            self.audit.settings(),
+            self.traces.settings(),
         ]
         .concat()
     }
@@ -149,6 +154,8 @@ impl Config {
             OidcConfig::NAME => self.oidc.set(key, text),
             VaultConfig::NAME => self.vault.set(key, text),
             ObservabilityConfig::NAME => self.observability.set(key, text),
+            AuditConfig::NAME => self.audit.set(key, text),
+            TracesConfig::NAME => self.traces.set(key, text),
             _ => None,
         };
         match result {
@@ -166,6 +173,7 @@ impl Config {
             self.cluster.problems(),
             self.oidc.problems(),
             self.vault.problems(),
+            self.traces.problems(),
             self.same_address_twice(),
             self.missing_trusted_proxies(),
         ]

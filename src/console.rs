@@ -14,7 +14,7 @@ use http::{HeaderMap, Uri};
 use crate::console::assets::{Caching, Requested};
 
 /// Paths that the app routes itself. Each of them is answered with the app, any other path with 404.
-const PAGES: [&str; 14] = [
+const PAGES: [&str; 17] = [
     "/",
     "/drive",
     "/drive/",
@@ -27,7 +27,10 @@ const PAGES: [&str; 14] = [
     "/shared",
     "/devices",
     "/connect",
+    "/access",
     "/server",
+    "/server/cluster",
+    "/server/requests",
     "/s/{token}",
 ];
 

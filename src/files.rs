@@ -21,6 +21,7 @@ mod request;
 mod text_form;
 mod zip_stream;
 
+pub use operations::buckets::UsageJson;
 pub use router::DriveApi;
 
 #[cfg(test)]

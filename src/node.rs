@@ -2,12 +2,14 @@
 //! gateway, and stops them in reverse order.
 //! Owns: the wiring. No other module connects components.
 
+mod alarms;
 mod any_node;
 mod clock;
 mod directories;
 mod engine_metrics;
 mod first_start;
 mod host;
+mod host_reports;
 mod identity;
 mod join;
 mod local_node;
@@ -36,6 +38,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
+use crate::gateway::access_log::Observers;
 use crate::gateway::front::Front;
 use crate::gateway::listener::Listener;
 use crate::gateway::proxies::Proxies;
@@ -51,6 +54,7 @@ use crate::node::options::{Bound, SharedMemory};
 use crate::node::peers::PeerPort;
 use crate::node::system::{HostSystem, Phase};
 use crate::node::welcome::Welcome;
+use crate::observability::logging;
 use crate::observability::metrics::Metrics;
 use crate::services::Secret;
 
@@ -120,7 +124,7 @@ impl Node {
         let certificates = Certificates::load(certificate_source(&config, &directories)?)?;
 
         let (nodes, roster) = (LocalNodes::default(), Roster::default());
-        let system = Arc::new(HostSystem::new(roster.clone(), config.node.data_dir.clone()));
+        let system = Arc::new(HostSystem::new(roster.clone(), config.node.data_dir.clone(), certificates.clone()));
         let metrics = Arc::new(Metrics::new(vec![
             Box::new(EngineMetrics::new(roster.clone())),
             Box::new(ReplicationMetrics::new(roster.clone())),
@@ -139,7 +143,8 @@ impl Node {
         });
         let pages = Pages { system: system.clone(), metrics: metrics.clone() };
         let web_port = WebPort { roster: roster.clone(), system: system.clone(), pages };
-        let front = Front::new(web_port, &config.gateway, metrics.clone());
+        let observers = Arc::new(Observers { metrics: metrics.clone(), recent: system.recent() });
+        let front = Front::new(web_port, &config.gateway, observers);
         early.web.spawn("web listener", |stop| web.run(front, stop));
 
         let (memory, key) = (SharedMemory::new(&config), OnceLock::new());
@@ -172,7 +177,7 @@ impl Node {
         let first = roster.serving().context("no disk is in use")?;
         let mut s3_part = Part::new();
         let s3_port = S3Port { roster, first, system: system.clone() };
-        let front = Front::new(s3_port, &config.gateway, metrics);
+        let front = Front::new(s3_port, &config.gateway, Arc::new(Observers { metrics, recent: system.recent() }));
         s3_part.spawn("s3 listener", |stop| s3.run(front, stop));
         match Self::take_requests(&config, &host, arriving, &system).await {
             Ok(root_key) => {
@@ -284,6 +289,23 @@ impl Part {
     }
 }
 
+/// Fails if a file that the configuration names cannot be used. Changes nothing, and touches no data directory.
+pub fn check(config: &Config) -> Result<()> {
+    if let (Some(certificate), Some(private_key)) = (config.tls.certificate.clone(), config.tls.private_key.clone()) {
+        Certificates::load(CertificateSource::Files { certificate, private_key })?;
+    }
+    let secrets = [
+        ("vault.token_file", &config.vault.token_file),
+        ("oidc.client_secret_file", &config.oidc.client_secret_file),
+        ("audit.token_file", &config.audit.token_file),
+        ("traces.token_file", &config.traces.token_file),
+    ];
+    for (setting, path) in secrets.iter().filter_map(|(setting, path)| Some((setting, path.as_ref()?))) {
+        std::fs::read(path).with_context(|| format!("`{setting}`: cannot read {}", path.display()))?;
+    }
+    options::services(config).map(drop)
+}
+
 async fn bind(name: &'static str, address: SocketAddr, announced: bool, config: &Config) -> Result<Listener> {
     let listener = Listener::bind(name, address, &config.gateway).await.with_context(|| {
         format!("cannot listen on {address}: if another process uses it, choose another address with --{name}-listen")
@@ -331,7 +353,7 @@ fn certificate_source(config: &Config, directories: &Directories) -> Result<Cert
 }
 
 fn host_name() -> Option<String> {
-    let name = rustix::system::uname().nodename().to_str().ok()?.to_string();
+    let name = logging::machine().to_owned();
     let well_formed = |c: char| c.is_ascii_alphanumeric() || "-.".contains(c);
     (!name.is_empty() && name.chars().all(well_formed)).then_some(name)
 }

@@ -65,6 +65,7 @@ use multipart_service::MultipartService;
 use notification_service::NotificationService;
 use object_lock_service::ObjectLockService;
 use object_service::ObjectService;
+use onggi_cluster::backup::Backups;
 use onggi_cluster::key_ring::{KeyRing, KeyService};
 use onggi_cluster::membership::Membership;
 use onggi_cluster::metadata::secret_box::SecretBox;
@@ -80,6 +81,9 @@ use single_sign_on::{SingleSignOn, SingleSignOnOptions};
 #[derive(Clone)]
 pub struct Services {
     pub access_logs: AccessLogService,
+    pub backups: Backups,
+    /// Tells whether two clusters have the same master key, and nothing else about it.
+    pub master_key_check: [u8; 32],
     pub objects: ObjectService,
     pub object_locks: ObjectLockService,
     pub multipart: MultipartService,
@@ -120,6 +124,7 @@ impl Services {
         options: ServiceOptions,
     ) -> Self {
         let keys = KeyRing::new(metadata.clone(), Arc::new(SecretBox::new(master_key)), options.key_service);
+        let backups = Backups::new(metadata.clone(), data.clone());
         let metadata = MetadataAccess::new(metadata);
         let encryption = EncryptionService::new(metadata.clone(), keys);
         let objects = ObjectService::new(metadata.clone(), data.clone(), encryption.clone());
@@ -130,6 +135,8 @@ impl Services {
         let buckets = BucketService::new(metadata.clone(), policies.clone());
         Self {
             access_logs: AccessLogService::new(identity.clone(), objects.clone()),
+            backups,
+            master_key_check: drive_bucket::mac(master_key, b"onggi backup check v1", &[]),
             shares: ShareService::new(drive.clone(), accounts.clone(), metadata.clone(), ShareKey::derive(master_key)),
             handovers: HandoverService::new(drive.clone(), buckets.clone(), identity.clone()),
             drive,

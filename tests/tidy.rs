@@ -26,7 +26,7 @@ const LAYERS: [(&str, &[&str]); 9] = [
 ];
 
 /// The layers of the cluster crate, from the lowest to the highest. Each may name those before it only.
-const CLUSTER_LAYERS: [&str; 14] = [
+const CLUSTER_LAYERS: [&str; 15] = [
     "blocking",
     "store_view",
     "format_level",
@@ -34,6 +34,7 @@ const CLUSTER_LAYERS: [&str; 14] = [
     "data",
     "raft",
     "client",
+    "backup",
     "key_ring",
     "placement",
     "membership",

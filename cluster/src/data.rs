@@ -180,6 +180,20 @@ impl DataClient {
         BlobWriter::new(self.inner.destination.clone(), self.inner.open.register(blob), options, key)
     }
 
+    /// Returns a writer for the stored bytes of a blob of a backup, whose plain size is `bytes`. Only its volume changes.
+    pub(crate) fn restoring_writer(&self, blob: BlobId, bytes: u64, chunk_bytes: u32) -> Result<BlobWriter> {
+        BlobLayout::of_body(blob, bytes, chunk_bytes).check()?;
+        let options = DataOptions { inline_bytes_max: 0, chunk_bytes, ..self.inner.options.clone() };
+        let open = self.inner.open.register(blob.lasting());
+        Ok(BlobWriter::new(self.inner.destination.clone(), open, options, None).restoring(bytes))
+    }
+
+    /// Like `read`, but does not decrypt: `range` is one of the stored bytes.
+    pub(crate) fn read_stored(&self, blob: BlobId, bytes: u64, chunk_bytes: u32, range: Range<u64>) -> ContentStream {
+        let content = Content::Blob { blob, chunk_bytes };
+        reader::read(&self.inner.replicas, &self.inner.budget, &content, stored_bytes(blob, bytes), range)
+    }
+
     /// Fails if no disk takes a new body of this owner at the moment.
     pub fn check_room(&self, owner: OwnerKey) -> Result<()> {
         self.inner.destination.check_room(owner)
@@ -200,7 +214,8 @@ impl DataClient {
         let Some(blob) = content_blob(content).filter(|blob| blob.is_encrypted() && is_valid) else {
             return reader::read(replicas, budget, content, bytes, range);
         };
-        let Some(mut opener) = key.map(|key| Opener::new(key, blob, bytes, range)) else {
+        let of_key = if matches!(content, Content::Blob { .. }) { blob.lasting() } else { blob };
+        let Some(mut opener) = key.map(|key| Opener::new(key, of_key, bytes, range)) else {
             return reader::failed(ErrorKind::Internal, "this node has no key for encrypted data".to_owned());
         };
         let stored = reader::read(replicas, budget, content, stored_bytes(blob, bytes), opener.stored_range());

@@ -1,5 +1,6 @@
 //! Onggi's cluster: replicated metadata, which the pure crate `onggi-metadata` decides, and the replicated bytes of objects.
 
+pub mod backup;
 mod blocking;
 pub mod client;
 mod cluster;

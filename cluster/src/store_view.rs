@@ -10,7 +10,7 @@ use onggi_storage_engine::rocks::{Direction, KeyRange};
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::OwnerKey;
-use crate::metadata::key::OwnerSpace;
+use crate::metadata::key::{self, OwnerSpace};
 use crate::metadata::membership::RangeRecord;
 use crate::metadata::view::{MetadataView, Visit};
 
@@ -69,8 +69,14 @@ impl StoreView {
 
 impl MetadataView for StoreView {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        self.check_key(key)?;
-        Ok(self.snapshot.get(key)?)
+        match key::payload_of(key) {
+            Some(blob) if self.covers(blob.owner()) => Ok(self.snapshot.inline_payload(blob)?),
+            Some(_) => Err(elsewhere()),
+            None => {
+                self.check_key(key)?;
+                Ok(self.snapshot.get(key)?)
+            }
+        }
     }
 
     fn scan(&self, range: Range<&[u8]>, visit: Visit<'_>) -> Result<()> {

@@ -2,7 +2,8 @@
 //! separate service name, or a session of the web console.
 //! Invariant: only enabled admins are accepted, and none of their limited access keys. Access tokens and app passwords of the drive are refused, because they
 //! were given to programs.
-//! Invariant: the operation reads the same bytes that were verified.
+//! Invariant: the operation reads the same bytes that were verified. Only the bodies of backups are too large for that:
+//! they are passed on unread, after a signature of the headers, and TLS protects them.
 
 use std::time::{Duration, SystemTime};
 
@@ -41,13 +42,17 @@ const BODY_TIME_MAX: Duration = Duration::from_secs(20);
 pub async fn require_admin(State(api): State<AdminApi>, request: Request, next: Next) -> Response {
     let (head, body) = request.into_parts();
     let action = Action::of(&head);
-    let admitted = match read(body).await {
-        Ok(body) => admit(&api, &head, &body).await.map(|principal| (principal, body)),
-        Err(error) => Err(error),
+    let admitted = async {
+        if ["/backup/", "/restores/"].iter().any(|prefix| path_of(&head).starts_with(prefix)) {
+            return Ok((admit(&api, &head, None).await?, body));
+        }
+        let body = read(body).await?;
+        Ok::<_, AdminError>((admit(&api, &head, Some(&body)).await?, Body::from(body)))
     };
+    let admitted = admitted.await;
     let mut response = match admitted {
         Ok((principal, body)) => {
-            let mut request = Request::from_parts(head, Body::from(body));
+            let mut request = Request::from_parts(head, body);
             let name = principal.name.clone();
             let access_key = principal.access_key.clone();
             request.extensions_mut().insert(principal);
@@ -75,9 +80,11 @@ async fn read(body: Body) -> Result<Bytes, AdminError> {
     }
 }
 
-async fn admit(api: &AdminApi, head: &Parts, body: &Bytes) -> Result<Principal, AdminError> {
+/// `body` is `None` if it is not read here.
+async fn admit(api: &AdminApi, head: &Parts, body: Option<&Bytes>) -> Result<Principal, AdminError> {
     let principal = match head.headers.contains_key(AUTHORIZATION) {
         true => signer(api, head, body).await?,
+        false if body.is_none() => return Err(AdminError::unauthenticated("requests of backups must be signed")),
         false => visitor(api, head).await?,
     };
     if principal.limits.is_some() {
@@ -96,7 +103,7 @@ async fn visitor(api: &AdminApi, head: &Parts) -> Result<Principal, AdminError> 
     Ok(caller.principal)
 }
 
-async fn signer(api: &AdminApi, head: &Parts, body: &Bytes) -> Result<Principal, AdminError> {
+async fn signer(api: &AdminApi, head: &Parts, body: Option<&Bytes>) -> Result<Principal, AdminError> {
     let query = Query::parse(head.uri.query().unwrap_or("")).map_err(AdminError::from_s3)?;
     let signed = SignedRequest {
         method: &head.method,
@@ -116,7 +123,11 @@ async fn signer(api: &AdminApi, head: &Parts, body: &Bytes) -> Result<Principal,
         })
         .await
         .map_err(AdminError::from_s3)?;
-    check_body(head, body, proven.body)?;
+    match (body, proven.body) {
+        (Some(body), integrity) => check_body(head, body, integrity)?,
+        (None, BodyIntegrity::Unsigned) => {}
+        (None, _) => return Err(AdminError::invalid("x-amz-content-sha256 must be UNSIGNED-PAYLOAD here".into())),
+    }
     let principal = principal.ok_or_else(|| AdminError::unauthenticated("the request is not signed"))?;
     access::is_asked_by(&principal.name);
     Ok(principal)
@@ -125,7 +136,7 @@ async fn signer(api: &AdminApi, head: &Parts, body: &Bytes) -> Result<Principal,
 /// Looks up the credentials of the signer. For the cluster status, a node without a quorum falls back to its local
 /// state, so that admins can see what is wrong.
 async fn credentials(api: &AdminApi, head: &Parts, access_key: &str) -> Result<Credentials, Error> {
-    let asks_how_it_is = head.method == Method::GET && ["/status", "/cluster"].contains(&path_of(head));
+    let asks_how_it_is = head.method == Method::GET && ["/status", "/cluster", "/hosts"].contains(&path_of(head));
     if !asks_how_it_is || !api.system.is_cut_off() {
         match api.services.identity.credentials(access_key).await {
             Err(error) if asks_how_it_is && error.kind() == ErrorKind::Unavailable => {}
@@ -151,7 +162,7 @@ pub fn path_of(head: &Parts) -> &str {
     path.strip_prefix(PATH_PREFIX).unwrap_or(path)
 }
 
-// Audit log: one line for every admin request, accepted or refused, with the target `onggi::audit`.
+// Audit log: one line for an admin request, accepted or refused, with the target `onggi::audit`.
 // Invariant: request bodies are never logged, because they may contain secrets.
 
 pub struct Action {
@@ -166,6 +177,10 @@ impl Action {
 
     pub fn done(&self, user: &str, access_key: &str, status: StatusCode) {
         let (method, path) = (self.method.as_str(), self.path.as_str());
+        // Watchers ask every second, and a backup for each large object. The access log has these.
+        if status.is_success() && (matches!(path, "/hosts" | "/requests") || path.contains("/blobs/")) {
+            return;
+        }
         tracing::info!(target: "onggi::audit", user, access_key, method, path, status = status.as_u16(), "admin request");
     }
 

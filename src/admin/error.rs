@@ -109,6 +109,12 @@ impl From<Error> for AdminError {
     }
 }
 
+impl From<onggi_cluster::Error> for AdminError {
+    fn from(error: onggi_cluster::Error) -> Self {
+        Error::from(error).into()
+    }
+}
+
 impl From<AccountError> for AdminError {
     fn from(error: AccountError) -> Self {
         match error {

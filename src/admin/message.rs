@@ -1,7 +1,9 @@
 //! JSON messages of the admin API, shared by the server and the command line.
 //! Invariant: fields are added, never renamed; unknown fields of a request are refused.
 
+pub mod backup;
 mod cluster;
+pub mod hosts;
 mod region;
 
 use serde::{Deserialize, Serialize};
@@ -178,6 +180,9 @@ pub struct Bucket {
     pub bytes: u64,
     #[serde(default)]
     pub quota_bytes: Option<u64>,
+    /// In the last 30 days; only in lists.
+    #[serde(default)]
+    pub growth_bytes: i64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -241,6 +246,8 @@ pub struct Status {
     pub repair_is_held: bool,
     #[serde(default)]
     pub safety: Safety,
+    #[serde(default)]
+    pub alarms: Vec<hosts::Alarm>,
 }
 
 /// How much may fail at this moment, whatever it is, with nothing lost and everything still working.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::middleware::from_fn_with_state;
-use axum::routing::{any, delete, get, patch, post};
+use axum::routing::{any, delete, get, patch, post, put};
 use futures::future::BoxFuture;
 use onggi_cluster::id::{NodeId, UserId};
 use onggi_cluster::placement::{Progress, Surveyor};
@@ -12,9 +12,9 @@ use onggi_cluster::regions::RegionComparison;
 
 use crate::admin::auth::{SIGNING_SERVICE, require_admin};
 use crate::admin::error::{AdminError, Result};
+use crate::admin::message::hosts::{HostQuestion, HostReport};
 use crate::admin::message::{Scrub, Status};
-use crate::admin::operations::buckets::{create_bucket, delete_bucket, list_buckets, update_bucket};
-use crate::admin::operations::encryption_keys;
+use crate::admin::operations::buckets::{create_bucket, delete_bucket, list_buckets, update_bucket, usage};
 use crate::admin::operations::groups::{list_groups, split_group};
 use crate::admin::operations::keys::{create_key, delete_key, list_keys, update_key};
 use crate::admin::operations::nodes::{
@@ -27,6 +27,7 @@ use crate::admin::operations::outboxes::{compare_outbox, list_outboxes, replay, 
 use crate::admin::operations::regions::{add_region, create_region_token, list_regions, remove_region, update_region};
 use crate::admin::operations::storage::{scrub_status, start_scrub, status};
 use crate::admin::operations::users::{create_user, delete_user, hand_over, list_users, update_user};
+use crate::admin::operations::{backup, encryption_keys, hosts};
 use crate::region_api::{Peering, RegionClient};
 use crate::s3::auth::{AuthOptions, Authenticator};
 use crate::services::{Error, Principal, Services};
@@ -102,6 +103,17 @@ impl AdminApi {
             .route(&path("/outboxes/{bucket}/replay"), post(replay))
             .route(&path("/outboxes/{bucket}/compare"), post(compare_outbox))
             .route(&path("/cluster"), get(cluster_status))
+            .route(&path("/users/{name}/usage"), get(usage))
+            .route(&path("/hosts"), get(hosts::list_hosts))
+            .route(&path("/requests"), get(hosts::list_requests))
+            .route(&path("/backup"), get(backup::source))
+            .route(&path("/backup/packs"), post(backup::packs))
+            .route(&path("/backup/blobs/{blob}"), get(backup::read_blob))
+            .route(&path("/restores/{backup_ms}"), put(backup::begin).delete(backup::finish))
+            .route(&path("/restores/{backup_ms}/missing"), post(backup::missing))
+            .route(&path("/restores/{backup_ms}/blobs/{blob}"), put(backup::put_blob))
+            .route(&path("/restores/{backup_ms}/packs"), post(backup::put_pack))
+            .route(&path("/restores/{backup_ms}/buckets"), post(backup::name_buckets))
             .route(&path("/status"), get(status))
             .route(&path("/scrub"), post(start_scrub).get(scrub_status))
             .route(&path("/{*rest}"), any(async || AdminError::not_found("such admin operation")))
@@ -120,6 +132,8 @@ pub trait System: Send + Sync + 'static {
     /// Returns whether the system group has no quorum. The node's view of the cluster may then be outdated.
     fn is_cut_off(&self) -> bool;
     fn status(&self) -> Status;
+    /// Asks every machine of the cluster, this one included.
+    fn ask_hosts(&self, question: HostQuestion) -> BoxFuture<'_, Vec<HostReport>>;
     fn scrub(&self) -> Scrub;
     /// Starts a scrub, unless one is running.
     fn start_scrub(&self);

@@ -6,8 +6,8 @@ use clap::{Args, Subcommand};
 
 use crate::cli::https::AdminClient;
 use crate::cli::{
-    bucket, cluster, encryption_key, group, import, key, node, notification_target, output, region, scrub, status,
-    token, user,
+    backup, bucket, cluster, encryption_key, group, import, key, node, notification_target, output, region, scrub,
+    status, token, trace, user,
 };
 use crate::gateway::tls::authority_path;
 
@@ -53,6 +53,11 @@ enum Noun {
     Bucket(bucket::BucketCommand),
     /// Copy the buckets of another S3 store, with all versions; repeat it until the switch
     Import(import::ImportArguments),
+    /// Back up everything to a folder or an S3 store, and restore it into a new cluster
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
+    /// Show the requests of all machines as they end
+    Trace(trace::TraceArguments),
     /// Show the state of the cluster
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
@@ -85,6 +90,11 @@ pub async fn run(arguments: AdminArguments) -> anyhow::Result<()> {
     if matches!(noun, Noun::Ca) {
         return print_ca(&connection);
     }
+    let noun = match noun {
+        // Some of these need no cluster.
+        Noun::Backup(command) => return Box::pin(backup::run(&connection, command)).await,
+        noun => noun,
+    };
     let client = AdminClient::new(&connection)?;
     let json = connection.json;
     match noun {
@@ -101,7 +111,8 @@ pub async fn run(arguments: AdminArguments) -> anyhow::Result<()> {
         Noun::NotificationTarget(command) => notification_target::run(&client, command, json).await,
         Noun::Status => status::run(&client, json).await,
         Noun::Scrub(command) => scrub::run(&client, command, json).await,
-        Noun::Ca => Ok(()),
+        Noun::Trace(arguments) => trace::run(&client, arguments, json).await,
+        Noun::Ca | Noun::Backup(_) => Ok(()),
     }
 }
 

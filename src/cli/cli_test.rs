@@ -2,12 +2,26 @@
 
 use clap::CommandFactory;
 
-use super::Cli;
+use super::{Cli, with_habits};
 use crate::config::Config;
 
 #[test]
 fn the_definition_is_sound() {
-    Cli::command().debug_assert();
+    with_habits(Cli::command()).debug_assert();
+}
+
+#[test]
+fn words_of_other_tools_are_understood() {
+    for (typed, meant) in [
+        ("admin user ls", "admin user list"),
+        ("admin user add ann", "admin user create"),
+        ("admin bucket rm jars", "admin bucket delete"),
+        ("admin info", "admin status"),
+    ] {
+        let matches = with_habits(Cli::command()).get_matches_from(format!("onggi {typed}").split(' '));
+        let names = std::iter::successors(matches.subcommand(), |(_, matches)| matches.subcommand());
+        assert_eq!(names.map(|(name, _)| name).collect::<Vec<_>>().join(" "), meant);
+    }
 }
 
 #[test]

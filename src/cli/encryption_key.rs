@@ -11,7 +11,6 @@ use crate::percent::segment;
 #[derive(Debug, Subcommand)]
 pub enum EncryptionKeyCommand {
     /// Create a key, which requests and buckets name as their KMS key id
-    #[command(alias = "add")]
     Create {
         name: String,
         /// Let only the buckets of this user use it
@@ -22,7 +21,6 @@ pub enum EncryptionKeyCommand {
         vault_key: Option<String>,
     },
     /// List the keys
-    #[command(alias = "ls")]
     List,
     /// Add a version for new objects; older objects stay readable
     Rotate { name: String },

@@ -14,7 +14,9 @@ use aws_sigv4::sign::v4;
 use bytes::Bytes;
 use http::header::HOST;
 use http::{Method, Request, StatusCode, Uri};
+use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::{Body, Incoming};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -29,7 +31,7 @@ use crate::cli::admin::ConnectionArguments;
 use crate::gateway::tls::authority_path;
 use crate::outside::client_tls;
 use crate::root_credentials;
-use crate::services::KeyPair;
+use crate::services::{BoxError, KeyPair};
 
 /// An error response of the server. Programs check its `code`.
 #[derive(Debug, thiserror::Error)]
@@ -54,10 +56,17 @@ impl Refused {
     }
 }
 
+/// A connection broke, or nothing came in time.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Broken(pub String);
+
 pub type HttpsClient = Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 
 /// Creates a client that trusts the certificate authorities of the system and, if given, `authority`.
-pub fn client(authority: Option<&Path>) -> Result<HttpsClient> {
+pub fn client<B: Body<Data: Send> + Send>(
+    authority: Option<&Path>,
+) -> Result<Client<HttpsConnector<HttpConnector>, B>> {
     let tls = client_tls(authority)?;
     let https = HttpsConnectorBuilder::new().with_tls_config(tls).https_only().enable_http1().build();
     Ok(Client::builder(TokioExecutor::new()).build(https))
@@ -111,7 +120,13 @@ const RESPONSE_BYTES_MAX: usize = 256 << 20;
 pub struct AdminClient {
     endpoint: String,
     pub credentials: KeyPair,
-    http: HttpsClient,
+    http: Client<HttpsConnector<HttpConnector>, AnyBody>,
+}
+
+pub type AnyBody = UnsyncBoxBody<Bytes, BoxError>;
+
+pub fn whole(body: impl Into<Bytes>) -> AnyBody {
+    Full::new(body.into()).map_err(|never| match never {}).boxed_unsync()
 }
 
 impl AdminClient {
@@ -166,10 +181,30 @@ impl AdminClient {
         if status.is_success() { Ok(body) } else { Err(Refused::of(status, &body).into()) }
     }
 
-    fn signed(&self, method: Method, url: &str, body: Vec<u8>) -> Result<Request<Full<Bytes>>> {
+    /// Sends a request of a backup once, without a limit of time, and returns the body of a successful response.
+    pub async fn stream(&self, method: Method, path: &str, body: AnyBody) -> Result<Incoming> {
+        let mut request =
+            Request::builder().method(method).uri(format!("{}{PATH_PREFIX}{path}", self.endpoint)).body(body)?;
+        sign_request(&mut request, &self.credentials, (SIGNING_SERVICE, "onggi"), SignableBody::UnsignedPayload)?;
+        let (head, body) = self.http.request(request).await.map_err(|error| self.broken(&error))?.into_parts();
+        match head.status.is_success() {
+            true => Ok(body),
+            false => Err(Refused::of(head.status, &self.collect(body).await?).into()),
+        }
+    }
+
+    pub async fn collect(&self, body: Incoming) -> Result<Bytes> {
+        Ok(Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(|error| self.broken(&*error))?.to_bytes())
+    }
+
+    pub fn broken(&self, error: &(dyn std::error::Error + 'static)) -> anyhow::Error {
+        Broken(format!("{}: {}", self.endpoint, causes(error))).into()
+    }
+
+    fn signed(&self, method: Method, url: &str, body: Vec<u8>) -> Result<Request<AnyBody>> {
         let request = Request::builder().method(method).uri(url).header("content-type", "application/json");
         let body = Bytes::from(body);
-        let mut request = request.body(Full::new(body.clone())).with_context(|| format!("`{url}` is not a URL"))?;
+        let mut request = request.body(whole(body.clone())).with_context(|| format!("`{url}` is not a URL"))?;
         sign_request(&mut request, &self.credentials, (SIGNING_SERVICE, "onggi"), SignableBody::Bytes(&body))?;
         Ok(request)
     }

@@ -4,7 +4,6 @@
 
 mod listing;
 mod report;
-mod store;
 mod users;
 mod version;
 
@@ -19,8 +18,8 @@ use crate::cli::admin::ConnectionArguments;
 use crate::cli::https::{AdminClient, authority};
 use crate::cli::import::listing::{Entry, Listing, NULL, Pair, pair_up};
 use crate::cli::import::report::Report;
-use crate::cli::import::store::{Call, Store, has_code, unless_missing};
 use crate::cli::import::version::Version;
+use crate::cli::store::{Call, Store, has_code, unless_missing};
 use crate::s3::xml::writer::XmlWriter;
 use crate::services::{KeyPair, Secret};
 

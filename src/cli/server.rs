@@ -10,7 +10,8 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::config::section::Key;
 use crate::config::{Config, Inputs};
-use crate::node::Node;
+use crate::node::{self, Node};
+use crate::observability::export::{self, Exports};
 use crate::observability::logging::{self, LogFilter};
 use crate::services::Secret;
 
@@ -74,6 +75,7 @@ pub async fn run(arguments: ServerArguments) -> anyhow::Result<()> {
     let replaced = arguments.replace_drive.clone();
     let inputs = arguments.inputs(&Config::keys(), std::env::vars().collect());
     let config = Config::load(&inputs)?;
+    Exports::new(&config.audit, &config.traces)?.start()?;
     let log = logging::init(&config.observability).map_err(anyhow::Error::msg)?;
     // Installed before the node starts, so that SIGTERM also stops a slow start, and SIGHUP does not end the process.
     let hangup = signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?;
@@ -90,9 +92,13 @@ pub async fn run(arguments: ServerArguments) -> anyhow::Result<()> {
     tokio::select! {
         _ = terminate.recv() => tracing::info!("SIGTERM: stopping"),
         _ = interrupt.recv() => tracing::info!("SIGINT: stopping"),
-        () = restart.cancelled() => return Err(start_again()),
+        () = restart.cancelled() => {
+            export::flush().await;
+            return Err(start_again());
+        }
         failed = node.failed() => {
             node.stop().await;
+            export::flush().await;
             return Err(failed);
         }
     }
@@ -102,6 +108,21 @@ pub async fn run(arguments: ServerArguments) -> anyhow::Result<()> {
         _ = interrupt.recv() => {}
     }
     node.stop().await;
+    export::flush().await;
+    Ok(())
+}
+
+/// `onggi config check`: finds what would stop a start with these arguments, and prints the settings that are not the
+/// default.
+pub fn check(arguments: ServerArguments) -> anyhow::Result<()> {
+    let config = Config::load(&arguments.inputs(&Config::keys(), std::env::vars().collect()))?;
+    logging::check(&config.observability).map_err(anyhow::Error::msg)?;
+    Exports::new(&config.audit, &config.traces)?;
+    node::check(&config)?;
+    for (key, _) in config.settings().iter().zip(Config::keys()).filter(|(key, default)| key.value != default.value) {
+        println!("{} = {}", key.path(), key.value);
+    }
+    println!("the configuration is valid");
     Ok(())
 }
 

@@ -243,7 +243,13 @@ impl ByteSize {
 
 impl Setting for ByteSize {
     fn parse(text: &str) -> Result<Self, String> {
-        parse_with_unit(text, &BYTE_UNITS).or_else(|| text.parse().ok()).map(ByteSize).ok_or_else(|| {
+        // As for `df` and Kubernetes, `G` and `Gi` are `GiB`.
+        let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
+        let unit = unit.trim_start();
+        let is_meant =
+            |name: &str| ["", "iB", "B"].iter().any(|end| name.eq_ignore_ascii_case(&format!("{unit}{end}")));
+        let factor = BYTE_UNITS.iter().find(|(name, _)| is_meant(name)).map(|(_, factor)| *factor);
+        factor.and_then(|factor| number.parse::<u64>().ok()?.checked_mul(factor)).map(ByteSize).ok_or_else(|| {
             "expected a whole number with a unit (B, KiB, MiB, GiB, TiB, KB, MB, GB, TB), like `64MiB`".into()
         })
     }
@@ -275,6 +281,15 @@ mod tests {
     fn comes_back<T: Setting + PartialEq + std::fmt::Debug>(text: &str, value: T) {
         assert_eq!(T::parse(text).as_ref(), Ok(&value));
         assert_eq!(value.text(), text);
+    }
+
+    #[test]
+    fn sizes_as_people_write_them() {
+        for (text, bytes) in [("50G", 50 << 30), ("50g", 50 << 30), ("2Ti", 2 << 40), ("5 gb", 5_000_000_000), ("7", 7)]
+        {
+            assert_eq!(ByteSize::parse(text), Ok(ByteSize(bytes)), "{text}");
+        }
+        assert!(["G", "5i", "5X", "1.5G", "-1", ""].iter().all(|text| ByteSize::parse(text).is_err()));
     }
 
     #[test]

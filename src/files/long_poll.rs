@@ -14,6 +14,7 @@ use serde::Serialize;
 use tokio::time::timeout;
 use utoipa::ToSchema;
 
+use crate::observability::access;
 use crate::services::Error;
 
 /// Proxies time out after a minute, some after half a minute.
@@ -29,6 +30,7 @@ pub async fn answer<W>(waiting: W) -> Result<Response, Error>
 where
     W: Future<Output = Result<bool, Error>> + Send + 'static,
 {
+    access::waits();
     let mut waiting = Box::pin(waiting);
     if let Ok(changes) = timeout(BEAT, &mut waiting).await {
         return Ok(Json(Waited { changes: changes? }).into_response());

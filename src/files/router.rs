@@ -167,6 +167,8 @@ pub fn operations() -> Vec<UtoipaMethodRouter<DriveApi>> {
         routes!(share::uploads::resume, share::uploads::cancel),
         routes!(buckets::list, buckets::create),
         routes!(buckets::delete),
+        routes!(buckets::usage),
+        routes!(buckets::iam),
         routes!(buckets::setting, buckets::set, buckets::unset),
         routes!(buckets::objects::list),
         routes!(buckets::objects::versions),

@@ -1,11 +1,12 @@
-//! Access log: one log line and one metrics observation per request, written when its response has ended.
+//! Access log: one log line and one metrics observation per request, written when its response has ended. Recent
+//! requests, the audit log and traces get the same.
 //! Invariant: the query is never logged, because presigned URLs carry their signature there; nor is the token of a
 //! share link.
 
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant, SystemTime};
 
 use http::{Method, Request, StatusCode};
 use parking_lot::Mutex;
@@ -15,7 +16,16 @@ use crate::gateway::connection::ConnectionInfo;
 use crate::gateway::front::OperationName;
 use crate::gateway::tracked_body::OnEnd;
 use crate::observability::access::Note;
+use crate::observability::export;
 use crate::observability::metrics::{Metrics, Observation};
+use crate::observability::recent::{self, Finished, Recent};
+use crate::observability::traces::Traced;
+
+/// Those who learn of each request.
+pub struct Observers {
+    pub metrics: Arc<Metrics>,
+    pub recent: Arc<Recent>,
+}
 
 /// Lives from a request's headers to the end of its response, even if the client disconnects in between.
 pub struct RequestEnd {
@@ -25,11 +35,13 @@ pub struct RequestEnd {
     method: Method,
     path: String,
     started: Instant,
-    metrics: Arc<Metrics>,
+    observers: Arc<Observers>,
+    traced: Option<Traced>,
     note: Arc<Mutex<Note>>,
     bytes_received: Arc<AtomicU64>,
     /// `None`: the client disconnected before there was a response.
     answer: Option<(u16, &'static str)>,
+    until_answer: Option<Duration>,
     bytes_sent: u64,
     complete: bool,
     _guard: RequestGuard,
@@ -41,10 +53,11 @@ impl RequestEnd {
         id: RequestId,
         connection: ConnectionInfo,
         request: &Request<B>,
-        metrics: Arc<Metrics>,
+        observers: Arc<Observers>,
         guard: RequestGuard,
     ) -> Self {
-        metrics.request_begins(api);
+        observers.metrics.request_begins(api);
+        let note = Note { request_id: export::audit().map(|_| id.to_string()), ..Note::default() };
         Self {
             api,
             id,
@@ -52,10 +65,12 @@ impl RequestEnd {
             method: request.method().clone(),
             path: loggable(request.uri().path()),
             started: Instant::now(),
-            metrics,
-            note: Arc::default(),
+            observers,
+            traced: export::traces().and_then(|traces| traces.sample(request.headers())),
+            note: Arc::new(Mutex::new(note)),
             bytes_received: Arc::default(),
             answer: None,
+            until_answer: None,
             bytes_sent: 0,
             complete: false,
             _guard: guard,
@@ -74,6 +89,40 @@ impl RequestEnd {
 
     pub fn answered(&mut self, status: StatusCode, operation: Option<OperationName>) {
         self.answer = Some((status.as_u16(), operation.map_or("unknown", |name| name.0)));
+        self.until_answer = Some(self.started.elapsed());
+    }
+
+    fn tell_others(&self, status: u16, operation: &'static str, elapsed: Duration, note: &Note) {
+        // Those who watch would see little but themselves.
+        if matches!(operation, "healthz" | "readyz" | "metrics" | "console") || self.path == "/admin/v1/requests" {
+            return;
+        }
+        let bytes_received = self.bytes_received.load(Ordering::Relaxed);
+        let finished = || Finished {
+            time_ms: recent::unix_ms(SystemTime::now() - elapsed),
+            host: None,
+            request_id: self.id.to_string(),
+            api: self.api.to_owned(),
+            operation: operation.to_owned(),
+            method: self.method.to_string(),
+            path: self.path.clone(),
+            status,
+            error_code: note.error_code.as_deref().map(str::to_owned),
+            user: note.user.clone(),
+            access_key: note.access_key.clone(),
+            client: self.connection.client.address.to_string(),
+            bytes_received,
+            bytes_sent: self.bytes_sent,
+            ms: elapsed.as_millis() as u64,
+        };
+        let is_slow = !note.waits && recent::is_slow(self.until_answer.unwrap_or(elapsed), bytes_received);
+        self.observers.recent.add(status, is_slow, finished);
+        if let Some(audit) = export::audit() {
+            audit.request(status, self.api == "s3" && !self.method.is_safe(), note, finished);
+        }
+        if let (Some(traces), Some(traced)) = (export::traces(), &self.traced) {
+            traces.request(traced, self.started, note, &finished());
+        }
     }
 }
 
@@ -88,14 +137,16 @@ impl Drop for RequestEnd {
     fn drop(&mut self) {
         let elapsed = self.started.elapsed();
         let (status, operation) = self.answer.unwrap_or((CLIENT_CLOSED, "unknown"));
-        self.metrics.request_ends(&Observation {
+        self.observers.metrics.request_ends(&Observation {
             api: self.api,
             operation,
             status,
             elapsed,
             bytes_sent: self.bytes_sent,
         });
-        let Note { user, access_key, error_code } = std::mem::take(&mut *self.note.lock());
+        let note = std::mem::take(&mut *self.note.lock());
+        self.tell_others(status, operation, elapsed, &note);
+        let Note { user, access_key, error_code, .. } = note;
         tracing::info!(
             target: "onggi::access",
             request_id = %self.id,

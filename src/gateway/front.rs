@@ -13,14 +13,13 @@ use tracing::Instrument;
 
 use crate::admission::Admission;
 use crate::config::gateway::GatewayConfig;
-use crate::gateway::access_log::{RequestEnd, RequestId};
+use crate::gateway::access_log::{Observers, RequestEnd, RequestId};
 use crate::gateway::activity::RequestGuard;
 use crate::gateway::connection::{BoxError, ConnectionInfo, Service};
 use crate::gateway::proxies::Proxies;
 use crate::gateway::tracked_body::{IncomingBody, TrackedBody};
 use crate::gateway::unread_body::{RequestBody, UnreadBody};
 use crate::observability::access::noting;
-use crate::observability::metrics::Metrics;
 
 /// In seconds, for 429 and 503 responses without their own `Retry-After`. Without it, some clients retry at once and
 /// others never.
@@ -63,13 +62,13 @@ pub struct Front<A> {
     admission: Admission,
     proxies: Proxies,
     stall_max: Duration,
-    metrics: Arc<Metrics>,
+    observers: Arc<Observers>,
 }
 
 impl<A: Api> Front<A> {
-    pub fn new(api: A, config: &GatewayConfig, metrics: Arc<Metrics>) -> Self {
+    pub fn new(api: A, config: &GatewayConfig, observers: Arc<Observers>) -> Self {
         let (admission, proxies) = (Admission::new(config), Proxies::new(config));
-        Self { api, admission, proxies, stall_max: config.stall_timeout, metrics }
+        Self { api, admission, proxies, stall_max: config.stall_timeout, observers }
     }
 }
 
@@ -86,7 +85,7 @@ impl<A: Api> Service for Front<A> {
         let client = self.proxies.client(connection.peer.ip(), connection.told, request.headers());
         let connection = ConnectionInfo { client, ..connection };
         let line = guard.connection();
-        let mut end = RequestEnd::begin(A::NAME, id, connection, &request, self.metrics.clone(), guard);
+        let mut end = RequestEnd::begin(A::NAME, id, connection, &request, self.observers.clone(), guard);
         let request = request.map(|body| IncomingBody::new(body, self.stall_max, end.bytes_received(), line.clone()));
         let (mut request, unread_body) = UnreadBody::of(request);
         let slot = self.admission.admit(line);

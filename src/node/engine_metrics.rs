@@ -19,6 +19,7 @@ use crate::gateway::tls::Certificates;
 use crate::node::host::Roster;
 use crate::node::local_node::LocalNode;
 use crate::node::system::HostSystem;
+use crate::observability::export;
 
 pub struct EngineMetrics {
     roster: Roster,
@@ -246,6 +247,11 @@ impl Collector for ProcessMetrics {
         for (name, help, value) in gauges {
             let gauge = ConstGauge::new(value);
             gauge.encode(encoder.encode_descriptor(name, help, None, MetricType::Gauge)?)?;
+        }
+        let help = "Entries of the audit log, and spans, that were lost because their destination took too few";
+        let mut family = encoder.encode_descriptor("export_dropped", help, None, MetricType::Counter)?;
+        for (destination, dropped) in export::dropped() {
+            ConstCounter::new(dropped).encode(family.encode_family(&[("destination", destination)])?)?;
         }
         Ok(())
     }

@@ -14,7 +14,7 @@ use onggi_cluster::membership::NodeIdentity;
 use onggi_cluster::metadata::membership::NodeState;
 use onggi_cluster::metadata::secret_box::SecretBox;
 use onggi_cluster::notification::NotificationSender;
-use onggi_cluster::peer::{LocalNodes, Mesh};
+use onggi_cluster::peer::{LocalNodes, Mesh, Peers};
 use onggi_cluster::regions::{DriveKeeper, MirrorSender, RegionComparison, RegionReceiver, RegionSender};
 use onggi_cluster::{Cluster, DataKey, ErrorKind, MembershipOptions, OpenMember};
 use onggi_storage_engine::StorageEngine;
@@ -31,7 +31,7 @@ use crate::node::host::HostParts;
 use crate::node::identity::{EstablishedIdentity, PeerFiles};
 use crate::node::peers::{self, OpenPeers};
 use crate::node::registration::{Registration, Renewal};
-use crate::node::{member, options, takeover, waiting};
+use crate::node::{host_reports, member, options, takeover, waiting};
 use crate::region_api::{KnownRegions, Peering, RegionApi, RegionClient};
 use crate::s3::S3Api;
 use crate::services::Services;
@@ -48,6 +48,7 @@ pub struct LocalNode {
     pub identity: NodeIdentity,
     pub data_dir: PathBuf,
     pub cluster: Cluster,
+    pub peers: Peers,
     pub services: Services,
     pub s3: S3Api,
     pub web: Web,
@@ -164,7 +165,9 @@ impl LocalNode {
             founder: identity.node == NodeId::FOUNDER,
             announcement: Some(member::announcement(&described)),
         };
-        let OpenPeers { network, mesh, part: peers } = peers::open(&data_dir, &established, &parts.nodes)?;
+        let reports = host_reports::handler(Arc::downgrade(&parts.system));
+        let OpenPeers { network, mesh, part: peers } = peers::open(&data_dir, &established, &parts.nodes, reports)?;
+        let calls = network.peers.clone();
         if !established.has_cluster_key {
             ensure!(
                 !parts.config.storage.encrypt,
@@ -225,6 +228,7 @@ impl LocalNode {
             identity,
             data_dir,
             cluster,
+            peers: calls,
             services,
             s3,
             web,

@@ -10,7 +10,9 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use onggi_cluster::ClusterNetwork;
 use onggi_cluster::id::NodeId;
-use onggi_cluster::peer::{AddressBook, LocalNodes, Mesh, MeshOptions, Neighbours, PeerEntry, PeerLimits};
+use onggi_cluster::peer::{
+    AddressBook, Handler, Handlers, LocalNodes, Mesh, MeshOptions, Method, Neighbours, PeerEntry, PeerLimits,
+};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -53,7 +55,12 @@ impl PeerPort {
 }
 
 /// Opens the connections of one node of this process.
-pub fn open(data_dir: &Path, established: &EstablishedIdentity, nodes: &LocalNodes) -> Result<OpenPeers> {
+pub fn open(
+    data_dir: &Path,
+    established: &EstablishedIdentity,
+    nodes: &LocalNodes,
+    reports: impl Handler,
+) -> Result<OpenPeers> {
     let identity = &established.identity;
     let addresses = AddressBook::new(established.peers.clone());
     let mesh = Mesh::new(MeshOptions {
@@ -72,8 +79,8 @@ pub fn open(data_dir: &Path, established: &EstablishedIdentity, nodes: &LocalNod
     let calls = mesh.clone();
     part.spawn("peer connections", |stop| calls.run(stop));
     let (answers, here, stop) = (mesh.clone(), nodes.clone(), part.stop.clone());
-    let serve = Box::new(move |handlers| {
-        here.open(&answers, handlers, stop);
+    let serve = Box::new(move |handlers: Handlers| {
+        here.open(&answers, handlers.with(Method::HOST_REPORT, reports), stop);
         Ok(())
     });
     let peers = Arc::new(Neighbours::new(mesh.clone(), nodes.clone()));

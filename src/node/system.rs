@@ -1,8 +1,8 @@
 //! This process as seen by the admin API and the health endpoints.
 
 use std::path::PathBuf;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
@@ -12,11 +12,14 @@ use onggi_cluster::{ClusterStatus, GroupStatus, ReplicationStatus};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use crate::admin::message::hosts::{HostQuestion, HostReport};
 use crate::admin::message::{Chunks, Drive, Group, LocalDrive, Repair, Safety, Scrub, Status, Sweep};
 use crate::admin::router::System;
+use crate::gateway::tls::Certificates;
 use crate::node::host::Roster;
 use crate::node::local_node::LocalNode;
-use crate::node::{clock, waiting};
+use crate::node::{alarms, clock, host_reports, waiting};
+use crate::observability::recent::Recent;
 
 /// Maximum time for which a request waits for the end of a start. It does not wait if the start depends on other nodes.
 const START_PATIENCE: Duration = Duration::from_secs(10);
@@ -43,13 +46,20 @@ pub struct HostSystem {
     started: Instant,
     stopping: AtomicBool,
     restart: CancellationToken,
+    certificates: Arc<Certificates>,
+    recent: Arc<Recent>,
 }
 
 impl HostSystem {
-    pub fn new(roster: Roster, data_dir: PathBuf) -> Self {
+    pub fn new(roster: Roster, data_dir: PathBuf, certificates: Arc<Certificates>) -> Self {
         let cluster_name = OnceLock::new();
         let (phase, started, stopping) = (Mutex::new(Phase::Opening), Instant::now(), AtomicBool::new(false));
-        Self { roster, phase, cluster_name, data_dir, started, stopping, restart: CancellationToken::new() }
+        let (restart, recent) = (CancellationToken::new(), Arc::default());
+        Self { roster, phase, cluster_name, data_dir, started, stopping, restart, certificates, recent }
+    }
+
+    pub fn recent(&self) -> Arc<Recent> {
+        self.recent.clone()
     }
 
     pub fn enter(&self, phase: Phase) {
@@ -174,7 +184,7 @@ impl System for HostSystem {
         let clusters: Vec<_> = nodes.iter().map(|node| node.cluster.status()).collect();
         let cluster_safety = self.roster.serving().map(|node| node.cluster.safety()).unwrap_or_default();
         let sum = |count: fn(&Chunks) -> u64| drives.iter().map(|drive| count(&drive.chunks)).sum();
-        Status {
+        let mut status = Status {
             version: env!("CARGO_PKG_VERSION").into(),
             cluster: self.cluster_name.get().cloned().unwrap_or_default(),
             node: self.node().0,
@@ -207,7 +217,20 @@ impl System for HostSystem {
             repair_is_held: clusters.iter().any(|cluster| cluster.repair_is_held),
             safety: safety(cluster_safety),
             drives,
-        }
+            alarms: Vec::new(),
+        };
+        let signs = alarms::Signs {
+            clock_ahead_ms: self.ahead_of_most_ms(),
+            certificate_end_seconds: self.certificates.end_seconds(),
+            groups_without_majority: nodes.iter().map(|node| node.cluster.lacks().len()).max().unwrap_or(0),
+            notable: self.recent.notable(),
+        };
+        status.alarms = alarms::firing(&status, &signs);
+        status
+    }
+
+    fn ask_hosts(&self, question: HostQuestion) -> BoxFuture<'_, Vec<HostReport>> {
+        Box::pin(host_reports::ask_all(self, self.roster.serving(), question))
     }
 
     fn scrub(&self) -> Scrub {

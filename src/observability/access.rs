@@ -1,16 +1,23 @@
-//! Access notes: details of a request that only its API knows, for the access log.
+//! Access notes: details of a request that only its API knows, for the access log, the audit log and traces.
 //! Invariant: the user is set only after authentication. The access key is set before, so that the log also shows
 //! requests with invalid signatures.
 
 use std::borrow::Cow;
 use std::future::Future;
 use std::sync::Arc;
+use std::time::Instant;
 
 use parking_lot::Mutex;
 use tokio::task_local;
 
+use crate::observability::export;
+
 /// Maximum length of an access key. Clients may send anything.
 const ACCESS_KEY_BYTES_MAX: usize = 128;
+
+/// As many as one DeleteObjects can have, and its bucket.
+const OBJECTS_MAX: usize = 1001;
+const STEPS_MAX: usize = 64;
 
 task_local! {
     static NOTE: Arc<Mutex<Note>>;
@@ -22,6 +29,56 @@ pub struct Note {
     pub access_key: Option<String>,
     /// The error code for programs.
     pub error_code: Option<Cow<'static, str>>,
+    /// It waits for a change, so it is not slow.
+    pub waits: bool,
+    /// The next ones are only noted for an audit log or traces.
+    pub request_id: Option<String>,
+    /// What the request names: buckets, objects, files.
+    pub objects: Vec<String>,
+    pub has_proposed: bool,
+    pub steps: Vec<(&'static str, Instant, Instant)>,
+}
+
+/// A part of a request's time, until it is dropped.
+pub struct Step(Option<(&'static str, Instant)>);
+
+impl Drop for Step {
+    fn drop(&mut self) {
+        if let Some((name, begun)) = self.0 {
+            write(|note| note.steps.extend((note.steps.len() < STEPS_MAX).then(|| (name, begun, Instant::now()))));
+        }
+    }
+}
+
+pub fn step(name: &'static str) -> Step {
+    Step(export::traces().map(|_| (name, Instant::now())))
+}
+
+/// Like `step`, for a change.
+pub fn proposes() -> Step {
+    if export::audit().is_some() {
+        write(|note| note.has_proposed = true);
+    }
+    step("commit")
+}
+
+pub fn concerns(object: impl FnOnce() -> String) {
+    if export::audit().is_some() {
+        let object = object();
+        write(|note| {
+            if note.objects.len() < OBJECTS_MAX && note.objects.last() != Some(&object) {
+                note.objects.push(object);
+            }
+        });
+    }
+}
+
+pub fn waits() {
+    write(|note| note.waits = true);
+}
+
+pub fn request_id() -> Option<String> {
+    NOTE.try_with(|note| note.lock().request_id.clone()).ok().flatten()
 }
 
 /// Runs `answering` and collects its notes in `note`.
@@ -66,7 +123,7 @@ mod tests {
         let note = |user: &str, access_key: Option<&str>| Note {
             user: Some(user.to_owned()),
             access_key: access_key.map(str::to_owned),
-            error_code: None,
+            ..Note::default()
         };
         assert_eq!(*first.lock(), note("ana", Some("OG1")));
         assert_eq!(*second.lock(), note("bob", None));

@@ -1,22 +1,24 @@
 //! Logging: `tracing` events to standard error, as text or JSON lines.
 
+use std::sync::LazyLock;
+
 use onggi_cluster::LOG_DIRECTIVES;
-use tracing_subscriber::EnvFilter;
-use tracing_subscriber::{fmt, reload};
+use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
 
 use crate::config::observability::{LogFormat, ObservabilityConfig};
+use crate::observability::audit::{self, AuditLayer};
+use crate::observability::export;
 
 /// Changes the log filter of the running process.
-pub struct LogFilter {
-    replace: Replace,
-}
-
-type Replace = Box<dyn Fn(EnvFilter) -> Result<(), reload::Error> + Send + Sync>;
+pub struct LogFilter(reload::Handle<EnvFilter, Registry>);
 
 impl LogFilter {
     /// Applies the current values of `observability.log` and `observability.access_log`.
     pub fn change(&self, config: &ObservabilityConfig) -> Result<(), String> {
-        (self.replace)(filter(config)?).map_err(|error| error.to_string())
+        self.0.reload(filter(config)?).map_err(|error| error.to_string())
     }
 }
 
@@ -24,22 +26,33 @@ impl LogFilter {
 /// parse.
 pub fn init(config: &ObservabilityConfig) -> Result<LogFilter, String> {
     // If standard error fails, reporting that on standard error would panic.
-    let subscriber = fmt().log_internal_errors(false).with_env_filter(filter(config)?).with_writer(std::io::stderr);
-    let (installed, replace): (_, Replace) = match config.log_format {
-        LogFormat::Text => {
-            let is_terminal = std::io::IsTerminal::is_terminal(&std::io::stderr());
-            let subscriber = subscriber.with_ansi(is_terminal).with_filter_reloading();
-            let handle = subscriber.reload_handle();
-            (subscriber.try_init(), Box::new(move |filter| handle.reload(filter)))
-        }
-        LogFormat::Json => {
-            let subscriber = subscriber.json().flatten_event(true).with_filter_reloading();
-            let handle = subscriber.reload_handle();
-            (subscriber.try_init(), Box::new(move |filter| handle.reload(filter)))
+    let lines = fmt::layer().log_internal_errors(false).with_writer(std::io::stderr);
+    let lines = match config.log_format {
+        LogFormat::Text => lines.with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr())).boxed(),
+        LogFormat::Json => lines.json().flatten_event(true).boxed(),
+    };
+    let (filter, handle) = reload::Layer::new(filter(config)?);
+    let installed = match export::audit() {
+        None => Registry::default().with(lines.and_then(filter)).try_init(),
+        // The audit log does not depend on the log level.
+        Some(log) => {
+            let events = AuditLayer(log).with_filter(Targets::new().with_target(audit::TARGET, LevelFilter::INFO));
+            Registry::default().with(lines.with_filter(filter)).with(events).try_init()
         }
     };
     installed.map_err(|error| format!("cannot initialize logging: {error}"))?;
-    Ok(LogFilter { replace })
+    Ok(LogFilter(handle))
+}
+
+/// Returns why `observability.log` does not parse.
+pub fn check(config: &ObservabilityConfig) -> Result<(), String> {
+    filter(config).map(drop)
+}
+
+/// Returns the host name.
+pub fn machine() -> &'static str {
+    static NAME: LazyLock<String> = LazyLock::new(|| rustix::system::uname().nodename().to_string_lossy().into_owned());
+    &NAME
 }
 
 fn filter(config: &ObservabilityConfig) -> Result<EnvFilter, String> {

@@ -92,6 +92,14 @@ impl RequestInfo {
     }
 }
 
+/// Tells the audit log that the request is about this object.
+pub(crate) fn note_object(bucket: &BucketName, key: &str, version: Option<&str>) {
+    access::concerns(|| match version {
+        None => format!("{bucket}/{key}"),
+        Some(version) => format!("{bucket}/{key}?versionId={version}"),
+    });
+}
+
 /// Cheap to clone.
 #[derive(Clone)]
 pub struct S3Api {
@@ -132,6 +140,11 @@ impl S3Api {
         let reply = match routed {
             Ok(route) => {
                 let operation = route.operation;
+                match &route.target {
+                    Target::Service => {}
+                    Target::Bucket { bucket } => access::concerns(|| bucket.to_string()),
+                    Target::Object { bucket, key } => note_object(bucket, key, route.query.get("versionId")),
+                }
                 let mut reply = self.answer(request, route, &info).await;
                 reply.extensions_mut().insert(operation);
                 reply
@@ -139,6 +152,11 @@ impl S3Api {
             Err(error) => return refusal(error, &request, &info.id),
         };
         stamp(reply, &info.id)
+    }
+
+    /// Runs a call of IAM for a person on the web page.
+    pub async fn call_iam_for(&self, caller: &Principal, form: &[u8], info: &RequestInfo) -> Reply {
+        Box::pin(self.iam.answer_for(caller, form, info)).await
     }
 
     /// Answers a browser that visits the website of a bucket.

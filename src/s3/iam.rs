@@ -22,6 +22,7 @@ use crate::s3::api::RequestInfo;
 use crate::s3::auth::signature::sha256_hex;
 use crate::s3::auth::{AuthOptions, Authenticator, SignedRequest, secret_of, session_token};
 use crate::s3::error::{ErrorCode, S3Error};
+use crate::s3::iam::answers::Content;
 use crate::s3::iam::calls::{Call, Service, WITH_TOKEN};
 use crate::s3::reply::{self, APPLICATION_XML, Reply, ReplyBody};
 use crate::s3::request_body::Incoming;
@@ -71,22 +72,28 @@ impl IamApi {
     }
 
     pub async fn answer(&self, request: http::Request<Incoming>, info: &RequestInfo) -> Reply {
-        match self.run(request, info).await {
-            Ok(document) => reply::xml(document),
-            Err(fault) => {
-                access::fails_with(fault.code);
-                fault.into_reply(info)
-            }
-        }
+        reply_with(self.run(request).await, info)
     }
 
-    async fn run(&self, request: http::Request<Incoming>, info: &RequestInfo) -> Result<String> {
+    /// Runs a call of IAM for somebody who has proven who they are in another way.
+    pub async fn answer_for(&self, caller: &Principal, form: &[u8], info: &RequestInfo) -> Reply {
+        let run = async {
+            let call = Call::parse(Query::parse(form_text(form)?)?)?;
+            match call.service() {
+                Service::Iam => Ok((call.run(&self.services, caller).await?, call)),
+                Service::Sts => Err(Fault::denied("Calls of STS must be signed")),
+            }
+        };
+        reply_with(run.await, info)
+    }
+
+    async fn run(&self, request: http::Request<Incoming>) -> Result<(Option<Content>, Call)> {
         let (head, body) = request.into_parts();
         let body = read(body).await?;
-        let form = std::str::from_utf8(&body).map_err(|_| Fault::invalid("The form is not valid UTF-8"))?;
+        let form = form_text(&body)?;
         // Some clients of MinIO send the parameters in the query.
         let form = Query::parse(if form.is_empty() { head.uri.query().unwrap_or("") } else { form })?;
-        let (content, call) = if form.get("Action") == Some(WITH_TOKEN) {
+        Ok(if form.get("Action") == Some(WITH_TOKEN) {
             let call = Call::parse(form)?;
             (Some(call.assume_with_token(&self.services).await?), call)
         } else if head.headers.contains_key(AUTHORIZATION) {
@@ -96,16 +103,7 @@ impl IamApi {
             (call.run(&self.services, &caller).await?, call)
         } else {
             return Err(Fault::new(StatusCode::FORBIDDEN, "MissingAuthenticationToken", "The request is not signed"));
-        };
-        let (action, namespace) = (call.action(), call.service().namespace());
-        let mut xml = XmlWriter::document();
-        xml.nest_with_attributes(&format!("{action}Response"), &format!(" xmlns=\"{namespace}\""), |xml| {
-            if let Some(content) = content {
-                xml.nest(&format!("{action}Result"), |xml| content.write(xml));
-            }
-            xml.nest("ResponseMetadata", |xml| xml.text("RequestId", &info.id));
-        });
-        Ok(xml.finish())
+        })
     }
 
     async fn authenticate(&self, head: &Parts, body: &Bytes) -> Result<Principal> {
@@ -129,6 +127,29 @@ impl IamApi {
         authenticator.authenticate(signed, |access_key| secret_of(services, access_key, token, found)).await?;
         principal.ok_or_else(|| ErrorCode::AccessDenied.into())
     }
+}
+
+fn form_text(form: &[u8]) -> Result<&str> {
+    std::str::from_utf8(form).map_err(|_| Fault::invalid("The form is not valid UTF-8"))
+}
+
+fn reply_with(outcome: Result<(Option<Content>, Call)>, info: &RequestInfo) -> Reply {
+    let (content, call) = match outcome {
+        Ok(answered) => answered,
+        Err(fault) => {
+            access::fails_with(fault.code);
+            return fault.into_reply(info);
+        }
+    };
+    let (action, namespace) = (call.action(), call.service().namespace());
+    let mut xml = XmlWriter::document();
+    xml.nest_with_attributes(&format!("{action}Response"), &format!(" xmlns=\"{namespace}\""), |xml| {
+        if let Some(content) = content {
+            xml.nest(&format!("{action}Result"), |xml| content.write(xml));
+        }
+        xml.nest("ResponseMetadata", |xml| xml.text("RequestId", &info.id));
+    });
+    reply::xml(xml.finish())
 }
 
 async fn read(body: Incoming) -> Result<Bytes> {

@@ -3,12 +3,16 @@
 //! Does not own: creating and deleting a name together with its bucket (cluster's metadata client).
 
 use bytes::Bytes;
+use std::time::SystemTime;
+
+use crate::observability::recent;
 use onggi_cluster::client::bucket_steps::NewBucket;
 use onggi_cluster::id::{OwnerKey, UserId};
 use onggi_cluster::metadata::bucket::{self, BucketRecord, BucketSetting, Counters, Ownership};
 use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
+use onggi_cluster::metadata::usage::{self, History};
 use onggi_storage_engine::format::Level;
 
 use super::drive;
@@ -170,6 +174,13 @@ impl BucketService {
                 return Ok(summaries);
             }
         }
+    }
+
+    /// Returns the bytes of the caller's buckets on each of the last `days`.
+    pub async fn usage(&self, principal: &Principal, days: u64) -> Result<History> {
+        policy_service::authorize(principal, principal.user)?;
+        let (owner, now_ms) = (principal.owner_key(), recent::unix_ms(SystemTime::now()));
+        self.metadata.read_owner(owner, move |view| usage::history(view, owner, now_ms, days)).await
     }
 
     pub async fn counters(&self, principal: &Principal, name: &BucketName) -> Result<Counters> {

@@ -28,7 +28,7 @@ use onggi_cluster::metadata::key::{BucketSpace, TreeSpace};
 use onggi_cluster::metadata::names::drive_bucket_names;
 use onggi_cluster::metadata::outcome::{EntryChanged, Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
-use onggi_cluster::metadata::tree::command::{Below, TreeChange};
+use onggi_cluster::metadata::tree::command::{At, Below, TreeChange};
 use onggi_cluster::metadata::view::MetadataView;
 use whole_folder::FolderPermits;
 
@@ -137,6 +137,9 @@ impl DriveService {
             None => Some(self.read(actor, |_, tree| Ok(tree.0.bucket)).await?),
         };
         let bucket = bucket.ok_or(Error::Refused(Refusal::NotAMember))?;
+        if let TreeChange::Move { from: At::Path(path), .. } | TreeChange::Copy { from: At::Path(path), .. } = &change {
+            actor.notes(&path.iter().fold(String::new(), |text, name| format!("{text}/{}", name.name)));
+        }
         let (author, quota_bytes) = (actor.author(), actor.principal.quota_bytes);
         let change = match (&actor.member, top) {
             (Some(_), Some(_)) => return Err(Error::Refused(Refusal::RoleForbids)),
@@ -151,6 +154,9 @@ impl DriveService {
         };
         let outcome = self.metadata.commit(actor.principal.owner_key(), change).await?;
         self.notifier.changed(actor.principal.owner_key());
+        if let Outcome::EntryChanged(changed) = &outcome {
+            actor.notes(&changed.path);
+        }
         Ok(outcome)
     }
 

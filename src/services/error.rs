@@ -266,6 +266,10 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::NamedKeyEnabled
         | Refusal::TooManyKeyVersions { .. }
         | Refusal::StalePerson
+        | Refusal::Restoring
+        | Refusal::NoRestore
+        | Refusal::ClusterInUse
+        | Refusal::InvalidRestore
         | Refusal::IamLimit { .. }
         | Refusal::TooManyToCheck { .. }
         | Refusal::ClockAhead

@@ -19,6 +19,7 @@ use onggi_cluster::metadata::view::MetadataView;
 use onggi_cluster::{BlobWriter, DataClient, DataKey, HeldView, MetadataClient, Route};
 use onggi_storage_engine::format::Level;
 
+use crate::observability::access;
 use crate::services::bucket_view;
 use crate::services::error::{Error, Result};
 use crate::services::name::BucketName;
@@ -170,6 +171,7 @@ impl MetadataAccess {
 
     pub async fn create_bucket(&self, owner: UserId, name: &BucketName, new: NewBucket) -> Result<()> {
         check_text("CreateBucket.location", new.location.len())?;
+        let _step = access::proposes();
         decided(self.client.create_bucket_with(owner, name.as_str().to_owned(), new).await?).map(drop)
     }
 
@@ -179,11 +181,13 @@ impl MetadataAccess {
     }
 
     pub async fn delete_bucket(&self, owner: UserId, name: &BucketName) -> Result<()> {
+        let _step = access::proposes();
         decided(self.client.delete_bucket(owner, name.as_str().to_owned()).await?).map(drop)
     }
 
     /// Deletes a bucket with all its content.
     pub async fn drop_bucket(&self, owner: UserId, name: &BucketName) -> Result<()> {
+        let _step = access::proposes();
         match self.client.drop_bucket(owner, name.as_str().to_owned()).await? {
             Outcome::Refused(refusal @ (Refusal::VersionLocked | Refusal::TooManyToCheck { .. })) => {
                 Err(Error::BucketNotDeletable { bucket: name.to_string(), refusal })
@@ -194,6 +198,7 @@ impl MetadataAccess {
 
     /// With `with_files`, deletes all buckets of the user and their content, too.
     pub async fn remove_user(&self, user: UserId, with_files: bool) -> Result<()> {
+        let _step = access::proposes();
         match self.client.remove_user(user, with_files).await? {
             Removal::Done => Ok(()),
             Removal::Refused { bucket: None, refusal } => Err(Error::Refused(refusal)),
@@ -206,6 +211,7 @@ impl MetadataAccess {
         T: Send + 'static,
         Q: Fn(&dyn MetadataView) -> onggi_cluster::Result<T> + Send + 'static,
     {
+        let _step = access::step("read metadata");
         Ok(self.client.read(Route::Owner(owner), query).await?)
     }
 
@@ -219,6 +225,7 @@ impl MetadataAccess {
         T: Send + 'static,
         Q: Fn(&dyn MetadataView) -> onggi_cluster::Result<T> + Send + 'static,
     {
+        let _step = access::step("read accounts");
         Ok(self.client.read(Route::System, query).await?)
     }
 
@@ -243,6 +250,7 @@ impl MetadataAccess {
     /// is large, and the future of each caller would hold it several times.
     fn propose(&self, change: Change) -> BoxFuture<'_, Result<Outcome>> {
         Box::pin(async move {
+            let _step = access::proposes();
             check_change(&change)?;
             decided(self.client.commit(change).await?)
         })

@@ -77,6 +77,19 @@ impl BlobId {
         Self(bytes)
     }
 
+    /// Returns the ID that the blob has when a backup is restored into `volume`.
+    pub fn moved_to(self, volume: VolumeId) -> Self {
+        let mut unique = [0; 8];
+        unique.copy_from_slice(&self.0[14..]);
+        let moved = Self::in_volume(self.owner(), self.created_ms(), volume, u64::from_be_bytes(unique));
+        if self.is_encrypted() { moved.encrypted() } else { moved }
+    }
+
+    /// Returns what a restore does not change in the ID of a blob of chunks. It is as unique as the ID.
+    pub fn lasting(self) -> Self {
+        self.moved_to(VolumeId(0))
+    }
+
     pub fn is_encrypted(&self) -> bool {
         self.0[8] & ENCRYPTED != 0
     }

@@ -38,7 +38,7 @@ class Server:
     launch: Callable[[], subprocess.Popen]
 
     @classmethod
-    def start(cls, binary: Path, folder: Path, tls: bool, settings: Sequence[str] = ()) -> "Server":
+    def start(cls, binary: Path, folder: Path, tls: bool, settings: Sequence[str] = (), master_key: str = "") -> "Server":
         data_dir, log = folder / "data", folder / "onggi.log"
         s3_port, web_port, peer_port = free_ports(3)
         access_key, secret_key = "client-tests", secrets.token_hex(20)
@@ -59,6 +59,8 @@ class Server:
             "ONGGI_ROOT_SECRET_KEY": secret_key,
             "ONGGI_S3_DOMAINS": VIRTUAL_HOST_DOMAIN,
         }
+        if master_key:
+            environment["ONGGI_MASTER_KEY"] = master_key
 
         def launch() -> subprocess.Popen:
             with log.open("ab") as output:

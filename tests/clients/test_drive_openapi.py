@@ -153,6 +153,9 @@ def test_buckets(api):
         return api.ask(method, f"/account/buckets{rest}", into=into, **page, **request)
 
     ask("post", "", json={"name": "of-carla", "versioning": True})
+    page = {"token": None, "cookies": opened.cookies, "headers": csrf}
+    assert "of-carla" in [bucket["name"] for bucket in api.ask("get", "/account/usage", **page).json()["buckets"]]
+    assert "<UserName>app<" in api.ask("post", "/account/iam", data={"Action": "CreateUser", "UserName": "app"}, **page).text
     assert "of-carla" in [bucket["name"] for bucket in ask("get", "").json()["buckets"]]
     assert ask("get", "/{bucket}/settings/{setting}", into={"setting": "lifecycle"}).status_code == 404
     tags = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>"

@@ -175,9 +175,9 @@ def test_a_replica_in_the_cluster_keeps_the_key(s3, bucket, new_key):
     assert read(s3, there, "k") == (b"jar", key)
 
 
-def start(stack, folder, *settings):
+def start(stack, folder, *settings, master_key=""):
     folder.mkdir()
-    server = Server.start(BINARY, folder, tls=True, settings=settings)
+    server = Server.start(BINARY, folder, tls=True, settings=settings, master_key=master_key)
     stack.callback(server.stop)
     return server
 

@@ -22,7 +22,9 @@ use crate::system_change::SystemChange;
 use crate::tree::apply::{Begin, member};
 use crate::upload::apply::{At, NewUpload};
 use crate::view::MetadataView;
-use crate::{account, acl, lifecycle, membership, named_key, object, region, replication, tree, upload, volume};
+use crate::{
+    account, acl, backup, lifecycle, membership, named_key, object, region, replication, tree, upload, volume,
+};
 
 mod applier;
 mod draft;
@@ -130,6 +132,7 @@ fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decisio
         SystemChange::CreateLimitedKey { key } => account::iam::create_limited_key(draft, key),
         SystemChange::ChangeNamedKey { name, change } => named_key::change(draft, name, change),
         SystemChange::ChangePerson(change) => account::person::change(draft, change),
+        SystemChange::Restore(change) => backup::change_cluster(draft, change),
         SystemChange::ReserveBucketName { name, owner, location, object_lock } => {
             bucket::name::reserve(draft, name, *owner, location, *object_lock)
         }
@@ -225,6 +228,7 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
         OwnerChange::DeleteBucket { bucket } => bucket::apply::delete(draft, owner, *bucket),
         OwnerChange::DropBucket { bucket } => bucket::removal::drop_bucket(draft, owner, *bucket),
         OwnerChange::ClearBucket(clear) => bucket::removal::clear(draft, owner, clear),
+        OwnerChange::Restore(change) => backup::change_owner(draft, owner, change),
         OwnerChange::SetBucketSetting { bucket, setting } => setting.apply(draft, owner, *bucket),
         OwnerChange::ChangeBucketTags { bucket, set, remove } => {
             bucket::apply::change_tags(draft, owner, *bucket, set, remove)

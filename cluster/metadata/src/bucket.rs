@@ -21,12 +21,15 @@ use crate::outcome::{Outcome, Refusal};
 
 // ---- one owner's records ----
 
-#[derive(Clone, Debug, Default, PartialEq, Field, Record)]
+#[derive(Clone, Debug, Default, PartialEq, Record)]
 #[record("owner record")]
 pub struct OwnerRecord {
     /// The last bucket number that was assigned.
     pub last_bucket: u64,
     pub totals: Counters,
+    /// The last day on which the counters changed (`usage`).
+    #[since(level = 2)]
+    pub changed_day: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Record)]

@@ -205,7 +205,7 @@ fn records() -> Vec<Sample> {
         Sample::of("version: delete marker", &marker),
         Sample::of("version id", &version_id()),
         Sample::of("reference", &ReferenceRecord { count: 200 }),
-        Sample::of("owner", &OwnerRecord { last_bucket: 3, totals: counters }),
+        Sample::of("owner", &OwnerRecord { last_bucket: 3, totals: counters, changed_day: None }),
         Sample::of("bucket: never", &bucket(Versioning::Never)),
         Sample::of("bucket: enabled", &bucket(Versioning::Enabled)),
         Sample::of("bucket: suspended", &bucket(Versioning::Suspended)),

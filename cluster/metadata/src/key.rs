@@ -10,7 +10,7 @@ mod table;
 use part::Part;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::{BucketId, GroupId, OwnerKey};
+use crate::id::{BlobId, BucketId, GroupId, OwnerKey};
 
 pub use part::Referent;
 pub use table::{BucketKey, GroupKey, OwnerTableKey, ReplicationKey, SystemKey, TreeKey};
@@ -23,6 +23,8 @@ mod space {
     pub(super) const GROUP: u8 = 0x01;
     pub(super) const OWNER: u8 = 0x02;
     pub(super) const SYSTEM: u8 = 0x03;
+    /// No record is stored here: `inline_payload`.
+    pub(super) const PAYLOAD: u8 = 0x04;
 }
 
 /// Records that a group keeps about itself: `0x01 ‖ group (4) ‖ table ‖ …`.
@@ -85,6 +87,16 @@ impl SystemSpace {
     fn start(self) -> Vec<u8> {
         start(&[&[space::SYSTEM]])
     }
+}
+
+/// The key under which a view of a disk shows an inline payload, so that it is of the same state as the records.
+pub fn inline_payload(blob: BlobId) -> Vec<u8> {
+    start(&[&[space::PAYLOAD], blob.as_bytes()])
+}
+
+/// The blob of a key that `inline_payload` made.
+pub fn payload_of(key: &[u8]) -> Option<BlobId> {
+    key.strip_prefix(&[space::PAYLOAD])?.try_into().ok().map(BlobId::from_bytes)
 }
 
 /// Begins a key, with room for the parts of most kinds.

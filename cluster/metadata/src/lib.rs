@@ -7,8 +7,10 @@ extern crate self as onggi_metadata;
 pub mod account;
 pub mod acl;
 pub mod apply;
+pub mod backup;
 pub mod bucket;
 pub mod command;
+pub mod contents;
 pub mod error;
 pub mod field;
 pub mod id;
@@ -31,6 +33,7 @@ pub mod system_change;
 pub mod testing;
 pub mod tree;
 pub mod upload;
+pub mod usage;
 pub mod view;
 pub mod volume;
 

@@ -321,6 +321,7 @@ static TABLE: &[Row] = &[
     row("the position to continue at", 4096, &["ClearBucket.from"]),
     // One hash for each 4 MiB of the piece.
     row("the hashes of the piece", 1 << 20, &["AppendSession.state"]),
+    row("the record of the backup", 64 << 20, &["StoredRow.key", "StoredRow.value", "InlinePayload.payload"]),
 ];
 
 /// Limit for a field without a row.

@@ -2,6 +2,7 @@
 
 use crate::account::{GrantRecord, RenewGrant, TouchGrant};
 use crate::acl::Acl;
+use crate::backup::RestoreOwner;
 use crate::bucket::{BucketSetting, ClearBucket};
 use crate::field::Field;
 use crate::id::{BucketId, EntryId, GrantId, UploadId, UserId, VersionId};
@@ -209,6 +210,8 @@ pub enum OwnerChange {
     DropBucket { bucket: BucketId },
     #[tag(71)]
     ClearBucket(ClearBucket),
+    #[tag(94)]
+    Restore(RestoreOwner),
 }
 
 impl OwnerChange {

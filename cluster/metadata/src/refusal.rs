@@ -179,6 +179,12 @@ refusals! {
     164 => TooManyKeyVersions { max: u64 } ("an encryption key cannot have more than {max} versions: create another one"),
     /// Another node checks the person, or a sign-in was faster.
     170 => StalePerson ("the record of the person was changed in the meantime"),
+    180 => Restoring ("a backup is being restored: repeat `onggi admin backup restore` with it until it is done"),
+    181 => NoRestore ("no backup is being restored, or this step of it is over"),
+    182 => ClusterInUse (
+        "this cluster has had users, or has buckets (signing in on the web page makes one): restore into a new one"
+    ),
+    183 => InvalidRestore ("these are no records of a backup"),
 }
 
 fn too_few_nodes(needed: u32) -> String {

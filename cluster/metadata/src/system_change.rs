@@ -6,6 +6,7 @@ use onggi_storage_engine::format::{Decoder, Encoder, Level, Record};
 use crate::account::iam::{IamChange, LimitedKeyRecord};
 use crate::account::person::PersonChange;
 use crate::account::{AccessKeyRecord, SetPassword};
+use crate::backup::RestoreCluster;
 use crate::field::Field;
 use crate::id::{BucketId, GroupId, HostId, NodeId, OwnerKey, RequestId, TokenId, UserId, VolumeId};
 use crate::membership::partition_map::PartitionMap;
@@ -160,6 +161,8 @@ pub enum SystemChange {
     ChangeNamedKey { name: String, change: KeyChange },
     #[tag(93)]
     ChangePerson(PersonChange),
+    #[tag(94)]
+    Restore(RestoreCluster),
 }
 
 impl Field for PartitionMap {

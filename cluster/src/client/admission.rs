@@ -7,6 +7,7 @@ use std::sync::Arc;
 use onggi_storage_engine::disk::{Health, WriteFor};
 
 use crate::error::Result;
+use crate::metadata::backup::RestoreOwner;
 use crate::metadata::command::Change;
 use crate::metadata::object::Content;
 use crate::metadata::object::command::NewContent;
@@ -53,6 +54,7 @@ fn of_owner(change: &OwnerChange) -> WriteFor {
         OwnerChange::PutObject(put) | OwnerChange::PutObjectAs { put, .. } | OwnerChange::PutObjectWith { put, .. } => {
             of_content(&put.content)
         }
+        OwnerChange::Restore(RestoreOwner::RestoreRows { .. }) => WriteFor::Storing,
         OwnerChange::CopyObject(_) | OwnerChange::CopyObjectWith { .. } => WriteFor::Naming,
         OwnerChange::PutPart { part, .. } | OwnerChange::PutSealedPart { part, .. } => of_content(&part.content),
         OwnerChange::PutReplica(put) => match &put.content {

@@ -1,5 +1,6 @@
 //! Encryption of bodies: AES-256-GCM over segments, with a key of its own for each blob, which is derived from the
-//! cluster's master key, the object's or the client's, and the blob's id (docs/s3/encryption.md).
+//! cluster's master key, the object's or the client's, and the blob's id (docs/s3/encryption.md). Of a blob of chunks,
+//! only what a restore does not change counts (`BlobId::lasting`).
 //! Does not own: which bodies are encrypted (the caller, `EncryptionOptions`).
 //! Invariant: the key of a blob is used for one body only, because no other body ever gets the id. No byte is returned
 //! unless the tag of its segment matched.

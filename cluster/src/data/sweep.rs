@@ -280,7 +280,11 @@ impl Sweeper {
         for (group, candidates) in self.parts.names.by_group(candidates) {
             let count = candidates.len() as u64;
             match self.parts.names.unnamed(group, candidates).await {
-                Ok(orphans) => self.free_all(orphans).await?,
+                Ok(mut orphans) => {
+                    // A restore that is repeated may be writing the same ID again by now.
+                    orphans.retain(|blob| !self.parts.open.protects(*blob));
+                    self.free_all(orphans).await?;
+                }
                 Err(error) => self.count_undecided(group, count, &error),
             }
         }

@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use crate::data::DataOptions;
 use crate::data::blob_changes::BlobLayout;
 use crate::data::counters::Counters;
-use crate::data::encryption::{DataKey, Sealer};
+use crate::data::encryption::{DataKey, Sealer, stored_bytes};
 use crate::data::open_blobs::OpenBlob;
 use crate::data::remote_chunks::RemoteChunks;
 use crate::data::repair::RepairQueue;
@@ -52,6 +52,8 @@ pub struct BlobWriter {
     next_chunk: u32,
     /// `None` while the body may still become part of the content.
     way: Option<Way>,
+    /// The plain size, if the stored bytes of a backup are written.
+    restored_bytes: Option<u64>,
 }
 
 enum Way {
@@ -76,7 +78,12 @@ impl BlobWriter {
             bytes: 0,
             next_chunk: 0,
             way: None,
+            restored_bytes: None,
         }
+    }
+
+    pub(super) fn restoring(self, plain_bytes: u64) -> Self {
+        Self { restored_bytes: Some(plain_bytes), ..self }
     }
 
     /// Waits while too many chunks of this body are on their way. The writer cannot be used after an error.
@@ -109,7 +116,8 @@ impl BlobWriter {
     }
 
     fn next_segment(&mut self, has_ended: bool) -> Result<Option<Bytes>> {
-        self.sealer.as_mut().map_or(Ok(None), |sealer| sealer.next(self.blob.id(), has_ended))
+        let Some(sealer) = &mut self.sealer else { return Ok(None) };
+        sealer.next(if self.way.is_some() { self.blob.id().lasting() } else { self.blob.id() }, has_ended)
     }
 
     async fn store(&mut self, mut rest: Bytes) -> Result<()> {
@@ -126,6 +134,12 @@ impl BlobWriter {
     /// When this returns, the body is durable, or part of the content. Commit it immediately, because the grace period
     /// of the sweep has started.
     pub async fn finish(mut self) -> Result<NewContent> {
+        if let Some(plain_bytes) = self.restored_bytes {
+            if self.bytes != stored_bytes(self.blob.id(), plain_bytes) {
+                return Err(Error::new(ErrorKind::Conflict, "the blob has another size than its record says"));
+            }
+            self.bytes = plain_bytes;
+        }
         if self.bytes == 0 {
             return Ok(NewContent::empty());
         }
@@ -175,6 +189,11 @@ impl BlobWriter {
     fn begin(&mut self, first: usize) -> Result<&mut Way> {
         if self.way.is_none() {
             let (blob, set) = self.destination.place(self.blob.id(), self.options.data_shards_max(first))?;
+            let blob = match (self.restored_bytes, set.holder) {
+                (None, _) => blob,
+                (Some(_), Holder::Volume(volume)) => self.blob.id().moved_to(volume),
+                (Some(_), Holder::Group(_)) => return Err(Error::new(ErrorKind::Unavailable, "no volume takes data")),
+            };
             self.open_way(blob, set)?;
         }
         self.way.as_mut().ok_or_else(|| Error::new(ErrorKind::Internal, "the body has no destination"))

@@ -171,6 +171,7 @@ methods! {
     GROUP_WORK = 67 Control,
     DISK_ROOM = 68 Control,
     VOLUME_SIZES = 69 Control,
+    HOST_REPORT = 70 Bulk,
 }
 
 impl fmt::Debug for Method {

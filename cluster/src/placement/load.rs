@@ -86,7 +86,7 @@ mod tests {
         for (owner, versions) in (10..).zip(versions) {
             let totals =
                 Counters { objects: *versions, versions: *versions, bytes: 2 * versions, ..Counters::default() };
-            let record = OwnerRecord { last_bucket: 1, totals };
+            let record = OwnerRecord { last_bucket: 1, totals, changed_day: None };
             view.put(OwnerSpace(OwnerKey(owner)).owner(), record.to_bytes());
             view.put(OwnerSpace(OwnerKey(owner)).bucket_name("b"), bytes::Bytes::new());
         }

@@ -104,6 +104,10 @@ groups:
         for: 1d
         labels: { severity: ticket }
         annotations: { summary: "groups have been on their way to other nodes for a day" }
+      - alert: OnggiAuditLost
+        expr: increase(onggi_export_dropped_total{destination=~"audit.*"}[1h]) > 0
+        labels: { severity: ticket }
+        annotations: { summary: "{{ $labels.instance }} lost entries of the audit log: its log says why" }
       - alert: OnggiRocksErrors
         expr: onggi_rocks_background_errors > 0
         labels: { severity: ticket }

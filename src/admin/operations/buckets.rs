@@ -1,4 +1,7 @@
-//! `GET /buckets?user=NAME`, `POST /buckets`, `PATCH /buckets/{name}`, `DELETE /buckets/{name}`
+//! `GET /buckets?user=NAME`, `POST /buckets`, `PATCH /buckets/{name}`, `DELETE /buckets/{name}`,
+//! `GET /users/{name}/usage`
+
+use std::collections::HashMap;
 
 use axum::Json;
 use axum::extract::{Path, Query, State};
@@ -7,16 +10,20 @@ use http::StatusCode;
 use onggi_cluster::client::bucket_steps::NewBucket;
 use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::bucket::{BucketRecord, Versioning};
+use onggi_cluster::metadata::usage::DAYS;
 use serde::Deserialize;
 
 use crate::admin::AdminApi;
 use crate::admin::error::{AdminError, Result};
 use crate::admin::message::{Bucket, Buckets, CreateBucket, UpdateBucket};
 use crate::admin::operations::wire;
+use crate::files::UsageJson;
 use crate::services::{BucketName, Principal};
 
 /// Buckets per read. The response contains all of them.
 const PAGE: usize = 1000;
+
+const GROWTH_DAYS: u64 = 30;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -34,6 +41,11 @@ pub async fn list_buckets(State(api): State<AdminApi>, Query(filter): Query<Filt
         buckets.extend(buckets_of(&api, user).await?);
     }
     Ok(Json(Buckets { buckets }))
+}
+
+pub async fn usage(State(api): State<AdminApi>, Path(name): Path<String>) -> Result<Json<UsageJson>> {
+    let owner = Principal::new(api.services.identity.user_by_name(&name).await?, String::new());
+    Ok(Json(api.services.buckets.usage(&owner, DAYS).await?.into()))
 }
 
 /// Creates a bucket on behalf of its owner.
@@ -91,12 +103,16 @@ pub async fn delete_bucket(
 async fn buckets_of(api: &AdminApi, user: UserRecord) -> Result<Vec<Bucket>> {
     // The services only know owners, so an admin lists the buckets in the name of each user.
     let owner = Principal::new(user, String::new());
+    let history = api.services.buckets.usage(&owner, GROWTH_DAYS + 1).await?.buckets.into_iter();
+    let before: HashMap<String, u64> = history.filter_map(|(name, bytes)| Some((name, *bytes.first()?))).collect();
     let mut buckets: Vec<Bucket> = Vec::new();
     loop {
         let after = buckets.last().map(|bucket| bucket.name.clone());
         let page = api.services.buckets.list(&owner, "", after, PAGE).await?;
         for record in page.buckets {
-            buckets.push(described(api, &owner, record).await?);
+            let bucket = described(api, &owner, record).await?;
+            let before = before.get(&bucket.name).copied().unwrap_or(0);
+            buckets.push(Bucket { growth_bytes: bucket.bytes as i64 - before as i64, ..bucket });
         }
         if !page.is_truncated {
             return Ok(buckets);
@@ -117,6 +133,7 @@ async fn described(api: &AdminApi, owner: &Principal, record: BucketRecord) -> R
         uploads: counters.uploads,
         bytes: counters.bytes,
         quota_bytes: record.quota_bytes,
+        growth_bytes: 0,
     })
 }
 

@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use crate::cli::import::store::{Call, Store};
+use crate::cli::store::{Call, Store};
 use crate::s3::xml::reader::Element;
 
 pub const NULL: &str = "null";

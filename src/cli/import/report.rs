@@ -4,9 +4,9 @@ use anyhow::{Result, ensure};
 use parking_lot::Mutex;
 use serde::Serialize;
 
-use crate::cli::import::store::is_passing;
 use crate::cli::output;
 use crate::cli::progress::Line;
+use crate::cli::store::is_passing;
 
 /// After so many failures in a row that trying again did not help, a store counts as away.
 const UNREACHED_MAX: u32 = 20;

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::admin::message::{CreateKey, CreatedKey, ExistingKey, Key, Keys, UpdateKey};
 use crate::cli::https::AdminClient;
 use crate::cli::import::Import;
-use crate::cli::import::store::{Call, Store, has_code};
+use crate::cli::store::{Call, Store, has_code};
 use crate::percent::segment;
 use crate::s3::timestamp::{parse_iso_8601, unix_seconds};
 use crate::s3::xml::reader::Element;

@@ -16,8 +16,8 @@ use onggi_cluster::metadata::object::{ETag, Pairs};
 use sha2::Sha256;
 
 use crate::cli::import::listing::Entry;
-use crate::cli::import::store::{Call, Store, has_code, repeated, status_of, unless_missing};
 use crate::cli::import::{Bucket, Import};
+use crate::cli::store::{Call, Store, has_code, repeated, status_of, unless_missing};
 use crate::percent::segment;
 use crate::s3::bucket::versioning::id_text;
 use crate::s3::etag;

@@ -20,6 +20,7 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use md5::{Digest, Md5};
 use onggi_cluster::metadata::bucket::Versioning;
+use onggi_cluster::metadata::usage::{DAY_MS, DAYS, History};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -172,6 +173,53 @@ pub async fn list(State(api): State<DriveApi>, owner: Owner) -> Result<Json<Buck
     Ok(Json(Buckets { buckets: summaries.into_iter().map(BucketJson::from).collect() }))
 }
 
+/// Stored bytes at the end of each day (UTC), oldest first. The last ones are those of now.
+#[derive(Serialize, ToSchema)]
+#[schema(as = Usage)]
+pub struct UsageJson {
+    /// Up to 90; fewer if nothing is known of the first ones.
+    days: Vec<String>,
+    /// Of all buckets, with those that were deleted since.
+    bytes: Vec<u64>,
+    buckets: Vec<BucketUsage>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct BucketUsage {
+    name: String,
+    bytes: Vec<u64>,
+}
+
+impl From<History> for UsageJson {
+    fn from(History { first_day, bytes, buckets }: History) -> Self {
+        let date = |day: u64| text_form::time(day * DAY_MS).chars().take("2000-01-01".len()).collect();
+        let buckets = buckets.into_iter().map(|(name, bytes)| BucketUsage { name, bytes }).collect();
+        Self { days: (first_day..).take(bytes.len()).map(date).collect(), bytes, buckets }
+    }
+}
+
+/// Get the growth of the user's buckets
+#[utoipa::path(
+    get, path = "/account/usage", tag = "buckets", operation_id = "get_usage", security(("console" = [])),
+    responses((status = 200, description = "The bytes on each of the last days.", body = UsageJson)),
+)]
+pub async fn usage(State(api): State<DriveApi>, owner: Owner) -> Result<Json<UsageJson>> {
+    Ok(Json(api.services().buckets.usage(&owner.principal, DAYS).await?.into()))
+}
+
+/// Manage the IAM users, groups and policies of the user
+///
+/// The form and the answers are those of AWS IAM, errors included.
+#[utoipa::path(
+    post, path = "/account/iam", tag = "buckets", operation_id = "call_iam", security(("console" = [], "csrf" = [])),
+    request_body(content((String = "application/x-www-form-urlencoded"))),
+    responses((status = 200, description = "The answer.", content((String = "application/xml")))),
+)]
+pub async fn iam(State(api): State<DriveApi>, owner: Owner, body: Body) -> Result<Response> {
+    let form = request::document(body).await?;
+    Ok(api.s3().call_iam_for(&owner.principal, &form, &owner.info).await.map(Body::new))
+}
+
 #[derive(Deserialize, ToSchema)]
 #[schema(as = CreateBucket)]
 #[serde(deny_unknown_fields)]
@@ -258,7 +306,7 @@ pub async fn delete(
 }
 
 /// Settings of S3 that the page shows, by the query parameters that select them.
-const SETTINGS: [&str; 10] = [
+const SETTINGS: [&str; 11] = [
     "cors",
     "encryption",
     "lifecycle",
@@ -269,6 +317,7 @@ const SETTINGS: [&str; 10] = [
     "replication",
     "tagging",
     "versioning",
+    "website",
 ];
 
 fn setting_query(setting: &str) -> Result<String> {
@@ -281,7 +330,7 @@ fn setting_query(setting: &str) -> Result<String> {
 /// Get a setting of a bucket
 ///
 /// The settings have the names and documents of S3: `cors`, `encryption`, `lifecycle`, `notification`, `object-lock`,
-/// `policy`, `publicAccessBlock`, `replication`, `tagging` and `versioning`.
+/// `policy`, `publicAccessBlock`, `replication`, `tagging`, `versioning` and `website`.
 #[utoipa::path(
     get, path = "/account/buckets/{bucket}/settings/{setting}", tag = "buckets", operation_id = "get_bucket_setting",
     params(("bucket" = String, Path), ("setting" = String, Path)), security(("console" = [])),

@@ -6,6 +6,7 @@ use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::{Checksum, ETag};
 use onggi_cluster::metadata::outcome::ObjectWritten;
 
+use crate::s3::api::note_object;
 use crate::s3::bucket::{acl, encryption, lifecycle, versioning};
 use crate::s3::checksum::request::requested_algorithm;
 use crate::s3::checksum::type_name;
@@ -182,6 +183,7 @@ fn options(request: &Request) -> Result<CopyOptions> {
 /// target's owner.
 pub(crate) async fn find_source(services: &Services, request: &Request, with_tags: bool) -> Result<FoundObject> {
     let source = CopySource::parse(request.header("x-amz-copy-source").unwrap_or(""))?;
+    note_object(&source.bucket, &source.key, None);
     let target = ObjectTarget { bucket: source.bucket, key: ObjectKey::parse(source.key)? };
     let Admission { mut principal, mut guest, .. } = services.policies.admit(request.sender(), &target.bucket).await?;
     if let Some(guest) = guest.as_mut().filter(|guest| guest.asks_for_tags()) {

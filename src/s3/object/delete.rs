@@ -4,6 +4,7 @@ use http::{HeaderValue, StatusCode};
 use onggi_cluster::metadata::object::command::WriteCondition;
 use onggi_cluster::metadata::outcome::{ObjectDeleted, Refusal};
 
+use crate::s3::api::note_object;
 use crate::s3::bucket::{is_forced, versioning};
 use crate::s3::conditional::{self, if_match};
 use crate::s3::error::{Result, S3Error};
@@ -149,6 +150,7 @@ pub async fn delete_objects(services: &Services, request: Request) -> Result<Rep
     };
     let mut parsed: Vec<Result<Deletion>> = Vec::with_capacity(delete.objects.len());
     for entry in &delete.objects {
+        note_object(&bucket, &entry.key, entry.version_id.as_deref());
         parsed.push(deletion(entry).and_then(allowed));
         if request.guest.is_some() {
             // Evaluating a policy may take a millisecond for each key, so let other requests run in between.

@@ -9,6 +9,7 @@ use onggi_cluster::metadata::tree::{self, Author, EntryName, TrashRecord, TreePa
 use onggi_cluster::metadata::view::MetadataView;
 use onggi_cluster::regions::NameRules;
 
+use crate::observability::access;
 use crate::services::drive::entries::Entry;
 use crate::services::drive::feed::Item;
 use crate::services::drive::name;
@@ -59,6 +60,14 @@ impl Actor {
     /// Returns the user who acts, in their own tree or another one.
     pub fn user(&self) -> UserId {
         self.member.as_ref().map_or(self.principal.user, |member| member.user)
+    }
+
+    /// Tells the audit log that the request is about this path.
+    pub(super) fn notes(&self, path: &str) {
+        access::concerns(|| match &self.member {
+            None => format!("drive of {}:{path}", self.principal.name),
+            Some(member) => format!("shared folder {} of {}:{path}", member.folder.0, self.principal.name),
+        });
     }
 
     pub(super) fn author(&self) -> Author {

@@ -56,7 +56,7 @@ pub struct Usage {
 impl DriveService {
     pub async fn entry(&self, actor: &Actor, at: At) -> Result<Entry> {
         let found = self.read_within(actor, move |view, reach| reach.find(view, &at)).await?;
-        found.ok_or(Error::Refused(Refusal::NoSuchEntry))
+        found.inspect(|entry| actor.notes(&entry.path)).ok_or(Error::Refused(Refusal::NoSuchEntry))
     }
 
     pub async fn create_folder(&self, actor: &Actor, path: TreePath, autorename: bool) -> Result<Entry> {

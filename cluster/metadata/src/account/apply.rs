@@ -5,6 +5,7 @@ use crate::account::{
     TouchGrant, UserRecord, iam, person, query,
 };
 use crate::apply::{Decision, Draft};
+use crate::backup;
 use crate::id::{GrantId, OwnerKey, UserId};
 use crate::key::{OwnerSpace, SystemSpace};
 use crate::outcome::{Outcome, Refusal};
@@ -34,6 +35,7 @@ pub(crate) fn create_user(
 }
 
 pub(crate) fn add_user(draft: &mut Draft<'_>, name: &str, admin: bool, quota_bytes: Option<u64>) -> Decision<UserId> {
+    backup::check_idle(draft)?;
     if draft.exists(&SystemSpace.user_name(name))? {
         return Err(Refusal::UserExists.into());
     }

@@ -59,6 +59,11 @@ impl<'a> Draft<'a> {
         self.records.put(key, record.to_bytes_at(self.level));
     }
 
+    /// Writes a record that is encoded already.
+    pub(crate) fn put_stored(&mut self, key: Vec<u8>, value: bytes::Bytes) {
+        self.records.put(key, value);
+    }
+
     /// Writes an index entry: all information is in the key.
     pub(crate) fn put_mark(&mut self, key: Vec<u8>) {
         self.records.put(key, bytes::Bytes::new());

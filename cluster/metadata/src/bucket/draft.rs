@@ -10,6 +10,7 @@ use crate::notification::NotificationRecord;
 use crate::outcome::Refusal;
 use crate::replication::ReplicationRecord;
 use crate::tree::TreeRecord;
+use crate::usage;
 
 pub(crate) struct BucketDraft<'d, 'a> {
     pub(crate) draft: &'d mut Draft<'a>,
@@ -78,6 +79,9 @@ impl<'d, 'a> BucketDraft<'d, 'a> {
         }
         if change.bytes > 0 && is_over(counters.bytes, self.record.quota_bytes) {
             return Err(Refusal::QuotaExceeded.into());
+        }
+        if change.bytes != 0 {
+            usage::before_change(self.draft, self.space.owner, &mut owner)?;
         }
         self.draft.put(self.space.counters(), &counters);
         self.draft.put(owner_key, &owner);

@@ -4,6 +4,7 @@ use onggi_storage_engine::format::Level;
 
 use crate::account;
 use crate::apply::{Decision, Draft};
+use crate::backup;
 use crate::bucket::BucketNameRecord;
 use crate::id::{RequestId, UserId};
 use crate::key::SystemSpace;
@@ -20,6 +21,7 @@ pub(crate) fn reserve(
     location: &str,
     object_lock: bool,
 ) -> Decision<Outcome> {
+    backup::check_idle(draft)?;
     if !draft.exists(&SystemSpace.user(owner))? {
         return Err(Refusal::NoSuchUser.into());
     }

@@ -132,6 +132,8 @@ keys! {
             /// The events that wait for the target, oldest first.
             events(target: Escaped);
         0x0C event_counts = EventCounts { target: String }, all_event_counts();
+        /// `UsageRecord` of one slot of the ring.
+        0x0D usage = Usage { slot: u16 }, usages();
     }
 
     BucketSpace => BucketKey {
@@ -308,5 +310,7 @@ keys! {
         0x23 person = Person(UserId), persons();
         /// `UserId` of the person whom an identity provider knows under this name.
         0x24 subject = Subject { subject: String };
+        /// `RestoreRecord`, while a backup is being restored.
+        0x25 restore = Restore;
     }
 }

@@ -4,15 +4,12 @@
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
-use onggi_storage_engine::format::Record;
-
 use crate::data::blob_changes::BlobLayout;
 use crate::error::Result;
 use crate::id::OwnerKey;
-use crate::metadata::key::{self, BucketKey, Key, OwnerSpace, TreeKey};
-use crate::metadata::object::{Content, VersionKind, VersionRecord};
-use crate::metadata::tree::{EntryKind, EntryRecord, RevisionRecord, TrashRecord};
-use crate::metadata::upload::PartRecord;
+use crate::metadata::contents;
+use crate::metadata::key::OwnerSpace;
+use crate::metadata::object::Content;
 use crate::metadata::view::{KeyRange, MetadataView};
 
 /// Records on one page, which take some milliseconds.
@@ -67,73 +64,11 @@ impl<V: MetadataView> Walk<V> {
 }
 
 fn named_by(key: &[u8], value: &[u8]) -> Result<Option<BlobLayout>> {
-    let Key::Bucket(_, key) = key::parse(key)? else { return Ok(None) };
-    let (content, bytes) = match key {
-        BucketKey::Object { .. } | BucketKey::Version { .. } => match VersionRecord::from_bytes(value)?.kind {
-            VersionKind::Object(object) => (object.content, object.bytes),
-            VersionKind::DeleteMarker => return Ok(None),
-        },
-        BucketKey::Part { .. } => {
-            let part = PartRecord::from_bytes(value)?;
-            (part.content, part.bytes)
+    match contents::named_by(key, value)? {
+        Some((Content::Blob { blob, chunk_bytes }, bytes)) => {
+            Ok(Some(BlobLayout::of_body(blob, bytes, chunk_bytes).check()?))
         }
-        BucketKey::Tree(key) => match named_by_tree(&key, value)? {
-            Some(named) => named,
-            None => return Ok(None),
-        },
-        BucketKey::Bucket
-        | BucketKey::Counters
-        | BucketKey::Lifecycle
-        | BucketKey::Notifications
-        | BucketKey::Dropped
-        | BucketKey::Policy
-        | BucketKey::NullVersion { .. }
-        | BucketKey::Upload { .. }
-        | BucketKey::Manifest { .. }
-        | BucketKey::CompletedUpload { .. }
-        | BucketKey::Rename { .. }
-        | BucketKey::Replication(_) => return Ok(None),
-    };
-    match content {
-        Content::Blob { blob, chunk_bytes } => Ok(Some(BlobLayout::of_body(blob, bytes, chunk_bytes).check()?)),
-        // The parts have records of their own.
-        Content::Empty | Content::Inline { .. } | Content::Parts { .. } => Ok(None),
-    }
-}
-
-/// Returns the content of a revision. A finished upload session only has a record of its result.
-fn named_by_tree(key: &TreeKey, value: &[u8]) -> Result<Option<(Content, u64)>> {
-    let revision = match key {
-        TreeKey::Entry { .. } => head(EntryRecord::from_bytes(value)?),
-        TreeKey::Trash { .. } => head(TrashRecord::from_bytes(value)?.entry),
-        TreeKey::Revision { .. } => Some(RevisionRecord::from_bytes(value)?),
-        TreeKey::Tree
-        | TreeKey::Name { .. }
-        | TreeKey::Place(_)
-        | TreeKey::Change { .. }
-        | TreeKey::Vacated { .. }
-        | TreeKey::Session(_)
-        | TreeKey::SessionPart { .. }
-        | TreeKey::UploadReserve(_)
-        | TreeKey::Link(_)
-        | TreeKey::Stood { .. }
-        | TreeKey::Moment { .. }
-        | TreeKey::Brake
-        | TreeKey::Copy(_)
-        | TreeKey::RegionDrive { .. }
-        | TreeKey::Twin { .. }
-        | TreeKey::TwinThere { .. }
-        | TreeKey::Unsettled { .. }
-        | TreeKey::Comparison { .. }
-        | TreeKey::RegionMark { .. }
-        | TreeKey::Member { .. } => None,
-    };
-    Ok(revision.map(|revision| (revision.content, revision.bytes)))
-}
-
-fn head(entry: EntryRecord) -> Option<RevisionRecord> {
-    match entry.kind {
-        EntryKind::File(file) => Some(file.head),
-        EntryKind::Folder(_) => None,
+        // Parts have records of their own.
+        Some((Content::Empty | Content::Inline { .. } | Content::Parts { .. }, _)) | None => Ok(None),
     }
 }

@@ -1,4 +1,4 @@
-//! Requests of an import to either store: signed, with a limit of time, and repeated if that may help.
+//! Requests to an S3 store, for imports and backups: signed, with a limit of time, and repeated if that may help.
 
 use std::path::Path;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use md5::{Digest, Md5};
 
-use crate::cli::https::{causes, sign_request};
+use crate::cli::https::{Broken, Refused, causes, sign_request};
 use crate::outside::{client_tls, quoted};
 use crate::percent::segment;
 use crate::s3::xml::reader::{Element, parse_tree};
@@ -28,30 +28,32 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(120);
 const BYTES_PER_SECOND_MIN: u64 = 32 << 10;
 const DOCUMENT_BYTES_MAX: usize = 64 << 20;
 /// Together longer than a node needs to start, or a group to elect a leader.
-const PAUSES_S: [u64; 3] = [1, 3, 8];
+pub const PAUSES_S: [u64; 3] = [1, 3, 8];
 
+/// An error response of a store.
 #[derive(Debug, thiserror::Error)]
-pub enum Failure {
-    #[error("{store} answered {status}: {message} ({code})")]
-    Refused { store: String, status: StatusCode, code: String, message: String },
-    #[error("{0}")]
-    Broken(String),
+#[error("{store} answered {status}: {message} ({code})")]
+pub struct StoreRefused {
+    store: String,
+    status: StatusCode,
+    code: String,
+    message: String,
 }
 
 pub fn status_of(error: &anyhow::Error) -> Option<u16> {
-    match error.downcast_ref()? {
-        Failure::Refused { status, .. } => Some(status.as_u16()),
-        Failure::Broken(_) => None,
-    }
+    error.downcast_ref::<StoreRefused>().map(|refused| refused.status.as_u16())
 }
 
 pub fn has_code(error: &anyhow::Error, sought: &str) -> bool {
-    matches!(error.downcast_ref(), Some(Failure::Refused { code, .. }) if code == sought)
+    error.downcast_ref::<StoreRefused>().is_some_and(|refused| refused.code == sought)
 }
 
-/// Returns whether the same request may succeed later.
+/// Returns whether the same request, to a store or the admin API, may succeed later.
 pub fn is_passing(error: &anyhow::Error) -> bool {
-    error.is::<Failure>() && matches!(status_of(error), None | Some(408 | 429 | 500 | 502..=504))
+    let is_busy = |refused: &Refused| matches!(refused.status.as_u16(), 502..=504) || refused.code == "OutcomeUnknown";
+    error.is::<Broken>()
+        || matches!(status_of(error), Some(408 | 429 | 500 | 502..=504))
+        || error.downcast_ref().is_some_and(is_busy)
 }
 
 /// `None`: there is no such setting, or the store has none of this kind.
@@ -67,7 +69,7 @@ pub async fn repeated<T>(bytes: u64, step: impl AsyncFn() -> Result<T>) -> Resul
     let (limit, mut pauses) =
         (ANSWER_TIME_MAX + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN), PAUSES_S.into_iter());
     loop {
-        let late = |_| Err(Failure::Broken(format!("not done within {} s", limit.as_secs())).into());
+        let late = |_| Err(Broken(format!("not done within {} s", limit.as_secs())).into());
         match (tokio::time::timeout(limit, step()).await.unwrap_or_else(late), pauses.next()) {
             (Err(error), Some(pause)) if is_passing(&error) => tokio::time::sleep(Duration::from_secs(pause)).await,
             (outcome, _) => return outcome,
@@ -196,7 +198,7 @@ impl Store {
 
     /// Returns whether the error is this store's answer with this code.
     pub fn has_refused(&self, error: &anyhow::Error, sought: &str) -> bool {
-        matches!(error.downcast_ref(), Some(Failure::Refused { store, code, .. }) if *store == self.endpoint && code == sought)
+        matches!(error.downcast_ref(), Some(StoreRefused { store, code, .. }) if *store == self.endpoint && code == sought)
     }
 
     /// Waits for the beginning of a response, or for its next piece.
@@ -205,14 +207,14 @@ impl Store {
     }
 
     pub fn broken(&self, error: &(dyn std::error::Error + 'static)) -> anyhow::Error {
-        Failure::Broken(format!("{}: {}", self.endpoint, causes(error))).into()
+        Broken(format!("{}: {}", self.endpoint, causes(error))).into()
     }
 
     fn refused(&self, status: StatusCode, body: &[u8]) -> anyhow::Error {
         let document = parse(body).unwrap_or_default();
         // IAM has one element more around it.
         let text = |name| quoted(document.child("Error").unwrap_or(&document).text(name).unwrap_or("no reason"));
-        Failure::Refused { store: self.endpoint.clone(), status, code: text("Code"), message: text("Message") }.into()
+        StoreRefused { store: self.endpoint.clone(), status, code: text("Code"), message: text("Message") }.into()
     }
 }
 

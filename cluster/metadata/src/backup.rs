@@ -1,0 +1,343 @@
+//! Backup: which records a backup has, and the commands that put them into a new cluster (docs/internals/backup.md).
+//! Does not own: moving the bytes, and the order of the steps (`onggi_cluster::backup`).
+//! Invariant: while a restore is under way, nobody else creates a user or a bucket. The records of owners are written only
+//! while no name leads to them.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use onggi_storage_engine::format::{self, Level};
+
+use crate::account::{self, ClusterRecord};
+use crate::apply::{Decision, Draft};
+use crate::bucket::{self, BucketNameRecord, OwnerRecord};
+use crate::contents::Naming;
+use crate::error::{Error, ErrorKind, Result};
+use crate::field::{Field, Record};
+use crate::id::{BlobId, BucketId, OwnerKey, RequestId, UserId, VolumeId};
+use crate::key::{self, BucketSpace, Key, OwnerSpace, OwnerTableKey, Referent, SystemKey, SystemSpace};
+use crate::lifecycle::LifecycleMarkRecord;
+use crate::object::command::NewContent;
+use crate::object::{Content, references};
+use crate::outcome::{Outcome, Refusal};
+use crate::view::{KeyRange, MetadataView, record};
+
+/// A record as it is stored.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct StoredRow {
+    pub key: Bytes,
+    pub value: Bytes,
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct InlinePayload {
+    pub blob: BlobId,
+    pub payload: Bytes,
+}
+
+/// Consecutive records of one owner, or of the system group: a file of a backup.
+#[derive(Clone, Debug, Default, PartialEq, Field, Record)]
+#[record("pack of records")]
+pub struct Pack {
+    pub rows: Vec<StoredRow>,
+}
+
+/// The inline payloads that the records of a pack name: another file.
+#[derive(Clone, Debug, Default, PartialEq, Field, Record)]
+#[record("payloads of a pack")]
+pub struct PackPayloads {
+    pub payloads: Vec<InlinePayload>,
+}
+
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("restore record")]
+pub struct RestoreRecord {
+    /// When the backup was made, which identifies it.
+    pub backup_ms: u64,
+    /// Whether the accounts have begun to arrive. The records of all owners are complete then.
+    pub has_accounts: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub enum RestoreCluster {
+    /// Refused unless the cluster is new, or this backup is being restored.
+    #[tag(1)]
+    BeginRestore { backup_ms: u64 },
+    /// Accounts, and the names and marks of buckets.
+    #[tag(2)]
+    RestoreAccounts { backup_ms: u64, rows: Vec<StoredRow> },
+    #[tag(3)]
+    FinishRestore { backup_ms: u64 },
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub enum RestoreOwner {
+    /// Names bytes that were stored in a volume. The record of their count follows with the others.
+    #[tag(1)]
+    RestoreBlob { content: NewContent },
+    /// `clock`: of the latest version among them.
+    #[tag(2)]
+    RestoreRows { rows: Vec<StoredRow>, payloads: Vec<InlinePayload>, clock: u64 },
+}
+
+/// What becomes of a record of the system group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kept {
+    Always,
+    /// It has a secret under the master key, or lists one that has.
+    WithMasterKey,
+    /// Made again from the records of its owner, because two groups cannot be read at one moment.
+    Derived,
+    /// It is about the machines of this cluster, or about other clusters that trust this one.
+    Never,
+}
+
+pub fn kept(key: &SystemKey) -> Kept {
+    match key {
+        SystemKey::Cluster
+        | SystemKey::User(_)
+        | SystemKey::UserName { .. }
+        | SystemKey::Password(_)
+        | SystemKey::IamUser { .. }
+        | SystemKey::Person(_)
+        | SystemKey::Subject { .. } => Kept::Always,
+        SystemKey::AccessKey { .. }
+        | SystemKey::UserKey { .. }
+        | SystemKey::LimitedKey { .. }
+        | SystemKey::UserLimitedKey { .. }
+        | SystemKey::NamedKey { .. }
+        | SystemKey::NotificationTarget { .. } => Kept::WithMasterKey,
+        SystemKey::BucketName { .. }
+        | SystemKey::UserBucket { .. }
+        | SystemKey::ReplicatedBucket { .. }
+        | SystemKey::LifecycleBucket { .. }
+        | SystemKey::NotifiedUser(_)
+        | SystemKey::DroppedBucket { .. } => Kept::Derived,
+        SystemKey::PartitionMap
+        | SystemKey::Node(_)
+        | SystemKey::NodeDisk(_)
+        | SystemKey::JoinToken(_)
+        | SystemKey::Authority
+        | SystemKey::GroupNodes(_)
+        | SystemKey::Split(_)
+        | SystemKey::Region { .. }
+        | SystemKey::RegionToken(_)
+        | SystemKey::Accounts
+        | SystemKey::RegionAccounts { .. }
+        | SystemKey::MirroredUser { .. }
+        | SystemKey::UserHome(_)
+        | SystemKey::Levels
+        | SystemKey::Volume(_)
+        | SystemKey::Restore => Kept::Never,
+    }
+}
+
+/// Like `kept`. Everything else that is no record of the system group is never kept.
+pub fn kept_of_system(key: &[u8]) -> Kept {
+    match key::parse(key) {
+        Ok(Key::System(key)) => kept(&key),
+        _ => Kept::Never,
+    }
+}
+
+// ---- queries ----
+
+pub fn restore(view: &dyn MetadataView) -> Result<Option<RestoreRecord>> {
+    record(view, &SystemSpace.restore())
+}
+
+/// Returns the ID under which a blob of a backup has been restored.
+pub fn restored_blob(view: &dyn MetadataView, blob: BlobId) -> Result<Option<BlobId>> {
+    let key = |blob| OwnerSpace(BlobId::owner(&blob)).reference(&Referent::Blob(blob));
+    let mut to = key(blob.moved_to(VolumeId::MAX));
+    to.push(0);
+    // Between the two are only the blobs of the same millisecond.
+    let (range, mut found) = (KeyRange { from: key(blob.lasting()), to }, None);
+    view.scan(range.bounds(), &mut |key, _| {
+        if let Ok(Key::Owner(_, OwnerTableKey::Reference(Referent::Blob(named)))) = key::parse(key)
+            && named.lasting() == blob.lasting()
+        {
+            found = Some(named);
+            return ControlFlow::Break(());
+        }
+        ControlFlow::Continue(())
+    })?;
+    Ok(found)
+}
+
+/// Gives the rows the IDs that their blobs have in this cluster. Returns the clock of the latest version among them. A
+/// blob that was not restored keeps its ID, so the counts stay exact, and only reading it fails.
+pub fn translate(view: &dyn MetadataView, owner: OwnerKey, rows: &mut [StoredRow], level: Level) -> Result<u64> {
+    let mut clock = 0;
+    for row in rows {
+        if OwnerSpace::owner_of(&row.key) != Some(owner) {
+            return Err(Error::new(ErrorKind::Conflict, "the records are not those of this user"));
+        }
+        if let Key::Owner(_, OwnerTableKey::Reference(Referent::Blob(blob))) = key::parse(&row.key)?
+            && let Some(restored) = restored_blob(view, blob)?
+        {
+            row.key = OwnerSpace(owner).reference(&Referent::Blob(restored)).into();
+        }
+        let Some(mut naming) = Naming::read(&row.key, &row.value)? else { continue };
+        if let Naming::Version(version) = &naming {
+            clock = clock.max(version.version.clock());
+        }
+        if let Some((Content::Blob { blob, .. }, _)) = naming.content()
+            && let Some(restored) = restored_blob(view, *blob)?
+        {
+            *blob = restored;
+            row.value = naming.to_bytes_at(level);
+        }
+    }
+    Ok(clock)
+}
+
+/// Returns the records that the system group must have about the buckets of a user.
+pub fn derived_rows(view: &dyn MetadataView, user: UserId, level: Level) -> Result<Vec<StoredRow>> {
+    let (owner, mut rows) = (user.owner_key(), Vec::new());
+    let mut add = |key: Vec<u8>, value: Bytes| rows.push(StoredRow { key: key.into(), value });
+    let mut is_notified = false;
+    for bucket in bucket::query::buckets(view, owner, "", None, usize::MAX)? {
+        let name = BucketNameRecord {
+            owner: user,
+            reservation: RequestId(u128::from(bucket.id.0).to_be_bytes()),
+            pending: false,
+            reserved_ms: bucket.created_ms,
+            location: bucket.location,
+            object_lock: bucket.object_lock.is_some(),
+        };
+        add(SystemSpace.bucket_name(&bucket.name), format::Record::to_bytes_at(&name, level));
+        add(SystemSpace.user_bucket(user, &bucket.name), Bytes::new());
+        let space = BucketSpace::new(owner, bucket.id);
+        if view.get(&space.lifecycle())?.is_some() {
+            let mark = LifecycleMarkRecord { clock: 1 };
+            add(SystemSpace.lifecycle_bucket(user, bucket.id), format::Record::to_bytes_at(&mark, level));
+        }
+        if has_any(view, &space.all_of_replication())? {
+            add(SystemSpace.replicated_bucket(user, bucket.id), Bytes::new());
+        }
+        is_notified |= bucket.has_notifications;
+    }
+    if is_notified || has_any(view, &OwnerSpace(owner).all_event_counts())? {
+        add(SystemSpace.notified_user(user), Bytes::new());
+    }
+    let last_bucket = record::<OwnerRecord>(view, &OwnerSpace(owner).owner())?.unwrap_or_default().last_bucket;
+    for bucket in (1..=last_bucket).map(BucketId) {
+        if view.get(&BucketSpace::new(owner, bucket).dropped())?.is_some() {
+            add(SystemSpace.dropped_bucket(user, bucket), Bytes::new());
+        }
+    }
+    Ok(rows)
+}
+
+fn has_any(view: &dyn MetadataView, range: &KeyRange) -> Result<bool> {
+    let mut has = false;
+    view.scan(range.bounds(), &mut |_, _| {
+        has = true;
+        ControlFlow::Break(())
+    })?;
+    Ok(has)
+}
+
+// ---- decisions ----
+
+/// Refused while a restore is under way.
+pub(crate) fn check_idle(draft: &Draft<'_>) -> Decision<()> {
+    match draft.exists(&SystemSpace.restore())? {
+        true => Err(Refusal::Restoring.into()),
+        false => Ok(()),
+    }
+}
+
+pub(crate) fn change_cluster(draft: &mut Draft<'_>, change: &RestoreCluster) -> Decision<Outcome> {
+    let (RestoreCluster::BeginRestore { backup_ms }
+    | RestoreCluster::RestoreAccounts { backup_ms, .. }
+    | RestoreCluster::FinishRestore { backup_ms }) = *change;
+    let standing = restore(draft.view())?;
+    match (change, standing.map(|standing| standing.backup_ms == backup_ms)) {
+        (_, Some(false)) => return Err(Refusal::Restoring.into()),
+        (RestoreCluster::BeginRestore { .. }, Some(true)) => {}
+        (RestoreCluster::BeginRestore { .. }, None) => {
+            check_new(draft)?;
+            draft.put(SystemSpace.restore(), &RestoreRecord { backup_ms, has_accounts: false });
+        }
+        (_, None) => return Err(Refusal::NoRestore.into()),
+        (RestoreCluster::RestoreAccounts { rows, .. }, Some(true)) => {
+            rows.iter().try_for_each(|row| put_system_row(draft, row))?;
+            draft.put(SystemSpace.restore(), &RestoreRecord { backup_ms, has_accounts: true });
+        }
+        (RestoreCluster::FinishRestore { .. }, Some(true)) => draft.delete(SystemSpace.restore()),
+    }
+    Ok(Outcome::Done)
+}
+
+/// The numbers of users and of root's buckets must be free for those of the backup.
+fn check_new(draft: &Draft<'_>) -> Decision<()> {
+    let cluster: ClusterRecord = draft.get(&SystemSpace.cluster())?.ok_or(Refusal::ClusterInUse)?;
+    let has_buckets = account::query::owns_bucket_name(draft.view(), UserId::ROOT)?
+        || has_any(draft.view(), &SystemSpace.dropped_buckets())?;
+    match cluster.last_user > UserId::ROOT.0 || has_buckets {
+        true => Err(Refusal::ClusterInUse.into()),
+        false => Ok(()),
+    }
+}
+
+fn put_system_row(draft: &mut Draft<'_>, row: &StoredRow) -> Decision<()> {
+    // What cannot be read is refused: an error would stop the group.
+    fn read<R: format::Record>(row: &StoredRow) -> Decision<R> {
+        Ok(R::from_bytes(&row.value).map_err(|_| Refusal::InvalidRestore)?)
+    }
+    let Ok(Key::System(key)) = key::parse(&row.key) else { return Err(Refusal::InvalidRestore.into()) };
+    match &key {
+        _ if kept(&key) == Kept::Never => return Err(Refusal::InvalidRestore.into()),
+        SystemKey::Cluster => {
+            let mut cluster: ClusterRecord = draft.get(&row.key)?.ok_or(Refusal::InvalidRestore)?;
+            cluster.last_user = cluster.last_user.max(read::<ClusterRecord>(row)?.last_user);
+            draft.put(row.key.to_vec(), &cluster);
+            return Ok(());
+        }
+        // The key that runs the restore keeps its secret.
+        SystemKey::AccessKey { access_key }
+        | SystemKey::LimitedKey { access_key }
+        | SystemKey::UserKey { access_key, .. }
+        | SystemKey::UserLimitedKey { access_key, .. }
+            if draft.exists(&SystemSpace.user_key(UserId::ROOT, access_key))?
+                && draft.exists(&SystemSpace.access_key(access_key))? =>
+        {
+            return Ok(());
+        }
+        SystemKey::BucketName { .. } => {
+            let owner = read::<BucketNameRecord>(row)?.owner;
+            if draft.get::<BucketNameRecord>(&row.key)?.is_some_and(|standing| standing.owner != owner) {
+                return Err(Refusal::BucketNameTaken.into());
+            }
+        }
+        _ => {}
+    }
+    draft.put_stored(row.key.to_vec(), row.value.clone());
+    Ok(())
+}
+
+pub(crate) fn change_owner(draft: &mut Draft<'_>, owner: OwnerKey, change: &RestoreOwner) -> Decision<Outcome> {
+    match change {
+        RestoreOwner::RestoreBlob { content } => match content.content {
+            Content::Blob { blob, .. } if blob.owner() == owner && blob.volume().is_some() => {
+                // The bytes of a second attempt are left to the sweep.
+                if restored_blob(draft.view(), blob)?.is_none() {
+                    references::name_new(draft, owner, content)?;
+                }
+            }
+            _ => return Err(Refusal::InvalidRestore.into()),
+        },
+        RestoreOwner::RestoreRows { rows, payloads, clock } => {
+            let of_rows = rows.iter().map(|row| OwnerSpace::owner_of(&row.key));
+            if of_rows.chain(payloads.iter().map(|inline| Some(inline.blob.owner()))).any(|of| of != Some(owner)) {
+                return Err(Refusal::InvalidRestore.into());
+            }
+            rows.iter().for_each(|row| draft.put_stored(row.key.to_vec(), row.value.clone()));
+            payloads.iter().for_each(|inline| draft.put_inline(inline.blob, inline.payload.clone()));
+            draft.has_seen(*clock);
+        }
+    }
+    Ok(Outcome::Done)
+}

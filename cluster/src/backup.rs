@@ -1,0 +1,313 @@
+//! Backup: reads the records and bytes of a cluster as they are stored, and puts them into another one
+//! (docs/internals/backup.md).
+//! Owns: where packs end, and the commands of each step of a restore. Does not own: the files of a backup, and the order
+//! of the steps (`onggi admin backup`).
+//! Invariant: the packs of an owner, and their payloads, are of one state. Every step of a restore can be repeated.
+
+use std::collections::{BTreeSet, HashSet};
+use std::ops::{ControlFlow, Range};
+
+use bytes::Bytes;
+use futures::{Stream, StreamExt};
+use onggi_storage_engine::format::{Level, Record};
+use sha2::{Digest, Sha256};
+
+use crate::client::{HeldView, MetadataClient, Route};
+use crate::data::encryption::stored_bytes;
+use crate::data::{ContentStream, DataClient};
+use crate::error::{Error, ErrorKind, Result};
+use crate::id::{BlobId, UserId};
+use crate::metadata::backup::{self, InlinePayload, Kept, Pack, PackPayloads, RestoreCluster, RestoreOwner, StoredRow};
+use crate::metadata::command::Change;
+use crate::metadata::key::{self, OwnerSpace, SystemSpace};
+use crate::metadata::object::Content;
+use crate::metadata::outcome::{Outcome, Refusal};
+use crate::metadata::owner_change::OwnerChange;
+use crate::metadata::system_change::SystemChange;
+use crate::metadata::view::{KeyRange, MetadataView};
+use crate::metadata::{account, bucket, contents};
+
+/// The level that has backups, and the newest that this release can restore.
+pub const LEVEL: Level = Level(2);
+
+/// Of records and inline payloads together. A change makes the next backup write about twice the mean.
+const PACK_BYTES_MEAN: u64 = 512 << 10;
+const PACK_BYTES_MAX: u64 = 2 << 20;
+/// So that a command holds up no heartbeat.
+const COMMAND_BYTES: usize = 256 << 10;
+
+/// SHA-256 of the records of a pack. They name its payloads, which never change.
+pub type PackName = [u8; 32];
+
+/// Bytes in chunks that a record names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NamedBlob {
+    pub blob: BlobId,
+    /// The plain size.
+    pub bytes: u64,
+    pub chunk_bytes: u32,
+}
+
+impl NamedBlob {
+    pub fn of(row: &StoredRow) -> Result<Option<Self>> {
+        Ok(match contents::named_by(&row.key, &row.value)? {
+            Some((Content::Blob { blob, chunk_bytes }, bytes)) => Some(Self { blob, bytes, chunk_bytes }),
+            _ => None,
+        })
+    }
+
+    pub fn stored_bytes(&self) -> u64 {
+        stored_bytes(self.blob, self.bytes)
+    }
+}
+
+pub struct NextPack {
+    pub name: PackName,
+    /// The encoded `Pack` and `PackPayloads`, unless the caller has them.
+    pub files: Option<(Bytes, Bytes)>,
+}
+
+/// The packs of one state.
+pub struct Packs {
+    view: HeldView,
+    rest: KeyRange,
+}
+
+impl Packs {
+    pub async fn next(&mut self, known: &HashSet<PackName>) -> Result<Option<NextPack>> {
+        let rest = self.rest.clone();
+        let (pack, inline) = self.view.read(move |view| cut(view, &rest)).await?;
+        let Some(last) = pack.rows.last() else { return Ok(None) };
+        self.rest.from = [&last.key[..], &[0]].concat();
+        let records = pack.to_bytes();
+        let name = Sha256::digest(&records).into();
+        if known.contains(&name) {
+            return Ok(Some(NextPack { name, files: None }));
+        }
+        let payloads = self.view.read(move |view| payloads(view, inline)).await?;
+        Ok(Some(NextPack { name, files: Some((records, payloads.to_bytes())) }))
+    }
+}
+
+/// Returns the first pack of a range, and the inline payloads that it names. Whether a pack ends with a record depends
+/// only on that record, up to the limit, so a change leaves the other packs as they were.
+fn cut(view: &dyn MetadataView, range: &KeyRange) -> Result<(Pack, BTreeSet<BlobId>)> {
+    let (mut pack, mut inline, mut pack_bytes, mut failure) = (Pack::default(), BTreeSet::new(), 0, None);
+    view.scan(range.bounds(), &mut |key, value| {
+        let is_kept = matches!(backup::kept_of_system(key), Kept::Always | Kept::WithMasterKey);
+        if OwnerSpace::owner_of(key).is_none() && !is_kept {
+            return ControlFlow::Continue(());
+        }
+        let mut row_bytes = (key.len() + value.len()) as u64;
+        match contents::named_by(key, value) {
+            Ok(Some((Content::Inline { blob }, bytes))) => {
+                inline.insert(blob);
+                row_bytes += bytes;
+            }
+            Ok(_) => {}
+            Err(error) => failure = Some(error),
+        }
+        pack.rows.push(StoredRow { key: Bytes::copy_from_slice(key), value: Bytes::copy_from_slice(value) });
+        pack_bytes += row_bytes;
+        let dice = Sha256::digest(key).iter().take(8).fold(0, |dice, byte| dice << 8 | u64::from(*byte));
+        match dice % PACK_BYTES_MEAN < row_bytes || pack_bytes >= PACK_BYTES_MAX || failure.is_some() {
+            true => ControlFlow::Break(()),
+            false => ControlFlow::Continue(()),
+        }
+    })?;
+    failure.map_or(Ok((pack, inline)), Err)
+}
+
+fn payloads(view: &dyn MetadataView, blobs: BTreeSet<BlobId>) -> Result<PackPayloads> {
+    let read = |blob| match view.get(&key::inline_payload(blob))? {
+        Some(payload) => Ok(InlinePayload { blob, payload }),
+        None => Err(Error::new(ErrorKind::Corrupt, format!("the inline payload {blob:?} is missing"))),
+    };
+    Ok(PackPayloads { payloads: blobs.into_iter().map(read).collect::<Result<_>>()? })
+}
+
+/// Cheap to clone. Refusals are errors of the kind `Conflict`.
+#[derive(Clone)]
+pub struct Backups {
+    metadata: MetadataClient,
+    data: DataClient,
+}
+
+impl Backups {
+    pub fn new(metadata: MetadataClient, data: DataClient) -> Self {
+        Self { metadata, data }
+    }
+
+    /// Returns the format level of the records, which must have backups.
+    pub async fn level(&self) -> Result<Level> {
+        match self.metadata.reaches(LEVEL).await {
+            true => Ok(self.metadata.level()),
+            false => Err(Error::new(ErrorKind::Unavailable, "not all nodes run a release that has backups yet")),
+        }
+    }
+
+    /// Returns the packs of a user, or those of the accounts.
+    pub async fn packs(&self, user: Option<UserId>) -> Result<Packs> {
+        self.level().await?;
+        if self.metadata.read(Route::System, backup::restore).await?.is_some() {
+            return Err(refused(&Refusal::Restoring));
+        }
+        let (route, rest) = match user.map(UserId::owner_key) {
+            Some(owner) => (Route::Owner(owner), OwnerSpace(owner).all()),
+            None => (Route::System, SystemSpace.all()),
+        };
+        Ok(Packs { view: self.metadata.hold(route).await?, rest })
+    }
+
+    /// Reads a range of the stored bytes. Fails with `NotFound` if they were freed since the record was read.
+    pub fn read_blob(&self, named: NamedBlob, range: Range<u64>) -> ContentStream {
+        self.data.read_stored(named.blob, named.bytes, named.chunk_bytes, range)
+    }
+
+    /// Begins a restore, or goes on with it. Returns whether the records of all users are complete.
+    pub async fn begin(&self, backup_ms: u64) -> Result<bool> {
+        self.level().await?;
+        self.commit(Change::System(SystemChange::Restore(RestoreCluster::BeginRestore { backup_ms }))).await?;
+        Ok(self.metadata.read(Route::System, backup::restore).await?.is_some_and(|restore| restore.has_accounts))
+    }
+
+    /// Returns those blobs of a user that were not restored yet.
+    pub async fn missing(&self, user: UserId, blobs: Vec<BlobId>) -> Result<Vec<BlobId>> {
+        let owner = user.owner_key();
+        let look_up = move |view: &dyn MetadataView| {
+            let mut missing = Vec::new();
+            for blob in &blobs {
+                if blob.owner() != owner {
+                    return Err(refused(&Refusal::InvalidRestore));
+                }
+                missing.extend(backup::restored_blob(view, *blob)?.is_none().then_some(*blob));
+            }
+            Ok(missing)
+        };
+        self.metadata.read(Route::Owner(owner), look_up).await
+    }
+
+    pub async fn put_blob(
+        &self,
+        backup_ms: u64,
+        named: NamedBlob,
+        mut stored: impl Stream<Item = Result<Bytes>> + Unpin,
+    ) -> Result<()> {
+        self.check_owners_may_change(backup_ms).await?;
+        let mut writer = self.data.restoring_writer(named.blob, named.bytes, named.chunk_bytes)?;
+        while let Some(piece) = stored.next().await {
+            writer.push(piece?).await?;
+        }
+        let change = OwnerChange::Restore(RestoreOwner::RestoreBlob { content: writer.finish().await? });
+        self.check_owners_may_change(backup_ms).await?;
+        self.commit(Change::Owner { owner: named.blob.owner(), change }).await
+    }
+
+    /// Call it when all blobs of the user are restored.
+    pub async fn put_records(&self, backup_ms: u64, user: UserId, pack: Pack, payloads: PackPayloads) -> Result<()> {
+        self.check_owners_may_change(backup_ms).await?;
+        let (owner, level) = (user.owner_key(), self.metadata.level());
+        let translate = move |view: &dyn MetadataView| {
+            let mut rows = pack.rows.clone();
+            backup::translate(view, owner, &mut rows, level).map(|clock| (rows, clock))
+        };
+        let (rows, clock) = self.metadata.read(Route::Owner(owner), translate).await?;
+        let of_payloads = batches(payloads.payloads, |inline| inline.payload.len());
+        let of_payloads = of_payloads.into_iter().map(|payloads| (Vec::new(), payloads));
+        for (rows, payloads) in of_payloads.chain(row_batches(rows).into_iter().map(|rows| (rows, Vec::new()))) {
+            let change = OwnerChange::Restore(RestoreOwner::RestoreRows { rows, payloads, clock });
+            self.commit(Change::Owner { owner, change }).await?;
+        }
+        Ok(())
+    }
+
+    /// Call it when the records of all users are restored. `has_master_key`: this cluster has that of the backup.
+    pub async fn put_accounts(&self, backup_ms: u64, mut pack: Pack, has_master_key: bool) -> Result<()> {
+        pack.rows.retain(|row| has_master_key || backup::kept_of_system(&row.key) != Kept::WithMasterKey);
+        self.put_system_rows(backup_ms, pack.rows).await
+    }
+
+    /// Makes the buckets of a user reachable. Call it when the accounts are restored. Returns the names that another user
+    /// has, who got them while the backup was made.
+    pub async fn name_buckets(&self, backup_ms: u64, user: UserId) -> Result<Vec<String>> {
+        if self.metadata.read(Route::System, move |view| account::query::user(view, user)).await?.is_none() {
+            return Err(refused(&Refusal::NoSuchUser));
+        }
+        let level = self.metadata.level();
+        let derive = move |view: &dyn MetadataView| backup::derived_rows(view, user, level);
+        let mut rows = self.metadata.read(Route::Owner(user.owner_key()), derive).await?;
+        let taken = self.names_of_others(user, &rows).await?;
+        let is_of = |row: &StoredRow, name: &String| {
+            row.key == SystemSpace.bucket_name(name) || row.key == SystemSpace.user_bucket(user, name)
+        };
+        rows.retain(|row| !taken.iter().any(|name| is_of(row, name)));
+        self.put_system_rows(backup_ms, rows).await?;
+        Ok(taken)
+    }
+
+    pub async fn finish(&self, backup_ms: u64) -> Result<()> {
+        self.commit(Change::System(SystemChange::Restore(RestoreCluster::FinishRestore { backup_ms }))).await
+    }
+
+    async fn names_of_others(&self, user: UserId, rows: &[StoredRow]) -> Result<Vec<String>> {
+        let keys: Vec<Bytes> = rows.iter().map(|row| row.key.clone()).collect();
+        let look_up = move |view: &dyn MetadataView| {
+            let mut taken = Vec::new();
+            for key in &keys {
+                if let key::Key::System(key::SystemKey::BucketName { name }) = key::parse(key)?
+                    && bucket::query::bucket_name(view, &name)?.is_some_and(|of| of.owner != user)
+                {
+                    taken.push(name);
+                }
+            }
+            Ok(taken)
+        };
+        self.metadata.read(Route::System, look_up).await
+    }
+
+    async fn put_system_rows(&self, backup_ms: u64, rows: Vec<StoredRow>) -> Result<()> {
+        for rows in row_batches(rows) {
+            let change = RestoreCluster::RestoreAccounts { backup_ms, rows };
+            self.commit(Change::System(SystemChange::Restore(change))).await?;
+        }
+        Ok(())
+    }
+
+    async fn check_owners_may_change(&self, backup_ms: u64) -> Result<()> {
+        match self.metadata.read(Route::System, backup::restore).await? {
+            Some(restore) if restore.backup_ms == backup_ms && !restore.has_accounts => Ok(()),
+            _ => Err(refused(&Refusal::NoRestore)),
+        }
+    }
+
+    async fn commit(&self, change: Change) -> Result<()> {
+        match self.metadata.commit(change).await? {
+            Outcome::Done => Ok(()),
+            Outcome::Refused(refusal) => Err(refused(&refusal)),
+            other => Err(Error::new(ErrorKind::Internal, format!("unexpected outcome: {other:?}"))),
+        }
+    }
+}
+
+fn refused(refusal: &Refusal) -> Error {
+    Error::new(ErrorKind::Conflict, refusal.to_string())
+}
+
+fn row_batches(rows: Vec<StoredRow>) -> Vec<Vec<StoredRow>> {
+    batches(rows, |row| row.key.len() + row.value.len())
+}
+
+fn batches<T>(items: Vec<T>, bytes_of: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
+    let (mut batches, mut bytes): (Vec<Vec<T>>, _) = (Vec::new(), COMMAND_BYTES);
+    for item in items {
+        if bytes >= COMMAND_BYTES {
+            batches.push(Vec::new());
+            bytes = 0;
+        }
+        bytes += bytes_of(&item);
+        if let Some(batch) = batches.last_mut() {
+            batch.push(item);
+        }
+    }
+    batches
+}

@@ -1,0 +1,73 @@
+//! Messages about all machines: their status, alarms and recent requests.
+
+use serde::{Deserialize, Serialize};
+
+use crate::admin::message::Status;
+use crate::observability::recent::{Finished, LivePage};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Alarm {
+    /// As in the alert rules for Prometheus.
+    pub name: String,
+    pub severity: Severity,
+    pub text: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    /// Wakes somebody.
+    Page,
+    /// Can wait for the morning.
+    Ticket,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hosts {
+    pub hosts: Vec<Host>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Host {
+    pub host: u64,
+    pub nodes: Vec<u64>,
+    pub web_address: String,
+    /// Null: it does not answer, or its release does not know the question.
+    pub status: Option<Status>,
+    pub alarms: Vec<Alarm>,
+}
+
+/// Oldest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Requests {
+    pub requests: Vec<Finished>,
+    /// The `after` of the next call of a live trace.
+    pub next: String,
+    /// Requests of a live trace that did not fit.
+    pub missed: u64,
+}
+
+// Between machines.
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum HostQuestion {
+    Status,
+    Notable,
+    /// Each host, and its `next` of the last time.
+    Live(Vec<(u64, u64)>),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum HostAnswer {
+    Status(Box<Status>),
+    Notable(Vec<Finished>),
+    Live(LivePage),
+}
+
+pub struct HostReport {
+    pub host: u64,
+    pub nodes: Vec<u64>,
+    pub web_address: String,
+    pub is_up: bool,
+    pub answer: Option<HostAnswer>,
+}

@@ -1,0 +1,164 @@
+//! The steps of a backup, `/backup…`, and of a restore, `/restores/{backup_ms}…` (docs/internals/backup.md).
+//! Without `user`, packs are those of the accounts.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::{Body, to_bytes};
+use axum::extract::{Path, Query, State};
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
+use http::StatusCode;
+use onggi_cluster::backup::{NamedBlob, NextPack, PackName};
+use onggi_cluster::id::{BlobId, UserId};
+use onggi_cluster::metadata::backup::{Pack, PackPayloads};
+use onggi_cluster::{Error as ClusterError, ErrorKind};
+use onggi_storage_engine::format::Record;
+use serde::Deserialize;
+
+use crate::admin::AdminApi;
+use crate::admin::error::{AdminError, Result};
+use crate::admin::message::backup::{BackupSource, PACK_HEAD_BYTES, PIECE_BYTES, RestoreBegun, blob_text, parse_blob};
+use crate::admin::operations::wire;
+
+/// Enough for the names of the packs of a terabyte of records.
+const BODY_BYTES_MAX: usize = 96 << 20;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Of {
+    user: Option<u64>,
+    /// Leaves out the accounts' records that only the master key of the backup opens.
+    #[serde(default)]
+    without_master_key: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Layout {
+    bytes: u64,
+    chunk_bytes: u32,
+    #[serde(default)]
+    piece: u64,
+}
+
+impl Of {
+    fn user(&self) -> Result<UserId> {
+        self.user.map(UserId).ok_or_else(|| AdminError::invalid("`user` is missing".into()))
+    }
+}
+
+impl Layout {
+    fn of(&self, blob: &str) -> Result<NamedBlob> {
+        Ok(NamedBlob { blob: blob_id(blob)?, bytes: self.bytes, chunk_bytes: self.chunk_bytes })
+    }
+}
+
+fn blob_id(text: &str) -> Result<BlobId> {
+    parse_blob(text).ok_or_else(|| AdminError::invalid("a blob is named by 44 hex digits".into()))
+}
+
+async fn read(body: Body) -> Result<Bytes> {
+    to_bytes(body, BODY_BYTES_MAX).await.map_err(|_| AdminError::invalid("the body is unreadable or too long".into()))
+}
+
+pub async fn source(State(api): State<AdminApi>) -> Result<Json<BackupSource>> {
+    Ok(Json(BackupSource {
+        cluster: api.services.identity.cluster_name().await?,
+        release: env!("CARGO_PKG_VERSION").into(),
+        level: api.services.backups.level().await?.0,
+        master_key_check: hex::encode(api.services.master_key_check),
+    }))
+}
+
+/// The body has the names of the packs that the caller has.
+pub async fn packs(State(api): State<AdminApi>, Query(of): Query<Of>, body: Body) -> Result<Body> {
+    let known: Arc<HashSet<PackName>> = Arc::new(read(body).await?.as_chunks().0.iter().copied().collect());
+    let packs = api.services.backups.packs(of.user.map(UserId)).await?;
+    let frames = stream::try_unfold(packs, move |mut packs| {
+        let known = known.clone();
+        async move { Ok::<_, ClusterError>(packs.next(&known).await?.map(|next| (frame(next), packs))) }
+    });
+    let frames = frames.inspect_err(|error| tracing::warn!(%error, "a backup could not read the records of a user"));
+    Ok(Body::from_stream(frames.chain(stream::iter([Ok(vec![0; PACK_HEAD_BYTES])]))))
+}
+
+fn frame(NextPack { name, files }: NextPack) -> Vec<u8> {
+    let (records, payloads) = files.unwrap_or_default();
+    let sizes = [&records, &payloads].map(|file| (file.len() as u32).to_be_bytes());
+    [&name[..], sizes.as_flattened(), &records, &payloads].concat()
+}
+
+pub async fn read_blob(
+    State(api): State<AdminApi>,
+    Path(blob): Path<String>,
+    Query(layout): Query<Layout>,
+) -> Result<Body> {
+    let (named, start) = (layout.of(&blob)?, layout.piece.saturating_mul(PIECE_BYTES));
+    if start >= named.stored_bytes() {
+        return Err(AdminError::invalid("the blob has no such piece".into()));
+    }
+    // Read before the answer begins, so that lost bytes get a status. Copied, to give back the memory of readers.
+    let mut pieces = api.services.backups.read_blob(named, start..named.stored_bytes().min(start + PIECE_BYTES));
+    let mut stored = Vec::with_capacity((named.stored_bytes() - start).min(PIECE_BYTES) as usize);
+    while let Some(piece) = pieces.try_next().await? {
+        stored.extend_from_slice(&piece);
+    }
+    Ok(stored.into())
+}
+
+pub async fn begin(State(api): State<AdminApi>, Path(backup_ms): Path<u64>) -> Result<Json<RestoreBegun>> {
+    Ok(Json(RestoreBegun { has_accounts: api.services.backups.begin(backup_ms).await? }))
+}
+
+pub async fn missing(State(api): State<AdminApi>, Query(of): Query<Of>, body: Body) -> Result<Json<Vec<String>>> {
+    let blobs: Vec<String> = wire::parse(&read(body).await?)?;
+    let blobs = blobs.iter().map(|blob| blob_id(blob)).collect::<Result<_>>()?;
+    Ok(Json(api.services.backups.missing(of.user()?, blobs).await?.into_iter().map(blob_text).collect()))
+}
+
+pub async fn put_blob(
+    State(api): State<AdminApi>,
+    Path((backup_ms, blob)): Path<(u64, String)>,
+    Query(layout): Query<Layout>,
+    body: Body,
+) -> Result<StatusCode> {
+    let broken = |error| ClusterError::caused_by(ErrorKind::Unavailable, "the body broke off", error);
+    api.services.backups.put_blob(backup_ms, layout.of(&blob)?, body.into_data_stream().map_err(broken)).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// The body has the size of the records (4 bytes, big endian), the records, and the payloads.
+pub async fn put_pack(
+    State(api): State<AdminApi>,
+    Path(backup_ms): Path<u64>,
+    Query(of): Query<Of>,
+    body: Body,
+) -> Result<StatusCode> {
+    let body = read(body).await?;
+    let files =
+        body.split_first_chunk().and_then(|(size, rest)| rest.split_at_checked(u32::from_be_bytes(*size) as usize));
+    let decode =
+        |(records, payloads)| Some((Pack::from_bytes(records).ok()?, PackPayloads::from_bytes(payloads).ok()?));
+    let (pack, payloads) = files.and_then(decode).ok_or_else(|| AdminError::invalid("the body is no pack".into()))?;
+    match of.user {
+        Some(user) => api.services.backups.put_records(backup_ms, UserId(user), pack, payloads).await?,
+        None => api.services.backups.put_accounts(backup_ms, pack, !of.without_master_key).await?,
+    }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Returns the names of the buckets that another user has got.
+pub async fn name_buckets(
+    State(api): State<AdminApi>,
+    Path(backup_ms): Path<u64>,
+    Query(of): Query<Of>,
+) -> Result<Json<Vec<String>>> {
+    Ok(Json(api.services.backups.name_buckets(backup_ms, of.user()?).await?))
+}
+
+pub async fn finish(State(api): State<AdminApi>, Path(backup_ms): Path<u64>) -> Result<StatusCode> {
+    api.services.backups.finish(backup_ms).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

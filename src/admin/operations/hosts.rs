@@ -1,0 +1,55 @@
+//! All machines at once: `GET /hosts`, and `GET /requests` with `notable=true` or as a live trace.
+
+use axum::Json;
+use axum::extract::{Query, State};
+use serde::Deserialize;
+
+use crate::admin::AdminApi;
+use crate::admin::error::{AdminError, Result};
+use crate::admin::message::hosts::{Alarm, Host, HostAnswer, HostQuestion, HostReport, Hosts, Requests, Severity};
+use crate::observability::recent::Finished;
+
+pub async fn list_hosts(State(api): State<AdminApi>) -> Json<Hosts> {
+    let described = |HostReport { host, nodes, web_address, is_up, answer }| {
+        let status = if let Some(HostAnswer::Status(status)) = answer { Some(*status) } else { None };
+        let mut alarms = status.as_ref().map(|status| status.alarms.clone()).unwrap_or_default();
+        let text = format!("{web_address} does not answer");
+        alarms.extend((!is_up).then(|| Alarm { name: "OnggiNodeDown".into(), severity: Severity::Ticket, text }));
+        Host { host, nodes, web_address, status, alarms }
+    };
+    Json(Hosts { hosts: api.system.ask_hosts(HostQuestion::Status).await.into_iter().map(described).collect() })
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Which {
+    #[serde(default)]
+    notable: bool,
+    /// `HOST.NUMBER` for each host, with `-` between them.
+    #[serde(default)]
+    after: String,
+}
+
+pub async fn list_requests(State(api): State<AdminApi>, Query(which): Query<Which>) -> Result<Json<Requests>> {
+    let parse = |part: &str| part.split_once('.').and_then(|(host, at)| Some((host.parse().ok()?, at.parse().ok()?)));
+    let after: Option<Vec<(u64, u64)>> = which.after.split('-').filter(|part| !part.is_empty()).map(parse).collect();
+    let after = after.ok_or_else(|| AdminError::invalid("`after` must be the `next` of the last answer".into()))?;
+    let question = if which.notable { HostQuestion::Notable } else { HostQuestion::Live(after.clone()) };
+    let (mut all, mut next) = (Requests::default(), Vec::new());
+    for HostReport { host, answer, .. } in api.system.ask_hosts(question).await {
+        let (requests, at) = match answer {
+            Some(HostAnswer::Notable(requests)) => (requests, None),
+            Some(HostAnswer::Live(page)) => {
+                all.missed += page.missed;
+                (page.requests, Some(page.next))
+            }
+            Some(HostAnswer::Status(_)) | None => {
+                (Vec::new(), after.iter().find(|(of, _)| *of == host).map(|(_, at)| *at))
+            }
+        };
+        next.extend(at.map(|at| format!("{host}.{at}")));
+        all.requests.extend(requests.into_iter().map(|request| Finished { host: Some(host), ..request }));
+    }
+    all.requests.sort_by_key(|request| request.time_ms + request.ms);
+    Ok(Json(Requests { next: next.join("-"), ..all }))
+}

@@ -1,0 +1,122 @@
+//! Restores a backup: for each user the blobs and then the records; then the accounts; then the names of the buckets.
+//! Invariant: the cluster knows how far it is, so the same command goes on after a break.
+
+use std::collections::HashSet;
+
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use futures::channel::mpsc;
+use futures::{SinkExt, StreamExt, TryStreamExt, stream};
+use http::Method;
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::Frame;
+use onggi_cluster::backup::NamedBlob;
+
+use crate::admin::message::backup::{BackupSource, RestoreBegun, blob_text};
+use crate::cli::backup::repository::{Damaged, Snapshot, UserPacks, blob_name, describe, pieces};
+use crate::cli::backup::{JOBS, Job};
+use crate::cli::store::repeated;
+use crate::services::BoxError;
+
+#[derive(Clone, Copy)]
+pub struct Options {
+    pub without_master_key: bool,
+    pub skip_damaged: bool,
+}
+
+impl Job<'_> {
+    pub async fn restore(&self, snapshot: &Snapshot, options: Options) -> Result<()> {
+        let here: BackupSource = self.admin.get("/backup").await?;
+        let lacks_key = here.master_key_check != snapshot.master_key_check;
+        ensure!(
+            !lacks_key || options.without_master_key,
+            "this cluster has another master key than the backup: found a new one with the old key in ONGGI_MASTER_KEY. If \
+             the key is lost, --without-master-key restores all but access keys and encrypted objects"
+        );
+        let base = format!("/restores/{}", snapshot.time_ms);
+        let begun: RestoreBegun = serde_json::from_slice(&self.call(Method::PUT, &base, Bytes::new()).await?)?;
+        for user in snapshot.users.iter().filter(|_| !begun.has_accounts) {
+            let restored = async {
+                self.put_blobs(&base, user, options).await?;
+                self.put_packs(&format!("{base}/packs?user={}", user.id), &user.packs, JOBS / 2).await
+            };
+            restored.await.with_context(|| format!("user {}", user.name))?;
+        }
+        self.put_packs(&format!("{base}/packs?without_master_key={lacks_key}"), &snapshot.accounts, 1).await?;
+        for user in &snapshot.users {
+            let taken = self.call(Method::POST, &format!("{base}/buckets?user={}", user.id), Bytes::new()).await?;
+            for bucket in serde_json::from_slice::<Vec<String>>(&taken)? {
+                let why = "its name went to another user while the backup was made";
+                self.report.problem(format!("{}: the bucket `{bucket}` cannot be reached: {why}", user.name));
+            }
+        }
+        self.call(Method::DELETE, &base, Bytes::new()).await.map(drop)
+    }
+
+    async fn put_packs(&self, path: &str, packs: &[String], jobs: usize) -> Result<()> {
+        let put = async |pack: &String| {
+            let (records, payloads) = self.repository.pack_files(pack).await?;
+            let body = [&(records.len() as u32).to_be_bytes()[..], &records, &payloads].concat();
+            self.report.add(body.len());
+            self.call(Method::POST, path, body.into()).await.map(drop)
+        };
+        stream::iter(packs).map(Ok).try_for_each_concurrent(jobs, &put).await
+    }
+
+    async fn put_blobs(&self, base: &str, user: &UserPacks, options: Options) -> Result<()> {
+        let mut seen = HashSet::new();
+        let missing = stream::iter(&user.packs).map(|pack| self.missing(base, user, pack)).buffered(2);
+        let missing = missing.map_ok(|blobs| stream::iter(blobs).map(Ok)).try_flatten();
+        let put = async |(named, key): (NamedBlob, Bytes)| {
+            let what = describe(&key);
+            if user.lost.contains(&blob_name(&named)) {
+                self.report.problem(format!("{}: the bytes of {what} were lost before the backup", user.name));
+                return Ok(());
+            }
+            match repeated(named.bytes, async || self.put_blob(base, &named).await).await {
+                Err(error) if error.is::<Damaged>() && options.skip_damaged => {
+                    self.report.problem(format!("{}: {what}: {error}", user.name));
+                    Ok(())
+                }
+                Err(error) if error.is::<Damaged>() => {
+                    Err(error.context(format!("{what} (--skip-damaged goes on without it)")))
+                }
+                outcome => outcome,
+            }
+        };
+        let new = missing.try_filter(|(named, _): &(NamedBlob, Bytes)| std::future::ready(seen.insert(named.blob)));
+        new.try_for_each_concurrent(JOBS, &put).await
+    }
+
+    async fn missing(&self, base: &str, user: &UserPacks, pack: &str) -> Result<Vec<(NamedBlob, Bytes)>> {
+        let mut blobs = self.repository.blobs_of(pack).await?;
+        if !blobs.is_empty() {
+            let asked = serde_json::to_vec(&blobs.iter().map(|(named, _)| blob_text(named.blob)).collect::<Vec<_>>())?;
+            let answer = self.call(Method::POST, &format!("{base}/missing?user={}", user.id), asked.into()).await?;
+            let missing: HashSet<String> = serde_json::from_slice(&answer)?;
+            blobs.retain(|(named, _)| missing.contains(&blob_text(named.blob)));
+        }
+        Ok(blobs)
+    }
+
+    /// A piece that cannot be read ends the body early, and the node refuses a blob that is too short.
+    async fn put_blob(&self, base: &str, named: &NamedBlob) -> Result<()> {
+        let path =
+            format!("{base}/blobs/{}?bytes={}&chunk_bytes={}", blob_text(named.blob), named.bytes, named.chunk_bytes);
+        let (mut sender, frames) = mpsc::channel::<Result<Frame<Bytes>, BoxError>>(0);
+        let send = async move {
+            for piece in pieces(named) {
+                let stored = self.repository.piece(named, piece).await?;
+                self.report.add(stored.len());
+                if sender.send(Ok(Frame::data(stored))).await.is_err() {
+                    // The response says why.
+                    break;
+                }
+            }
+            anyhow::Ok(())
+        };
+        let (sent, answer) =
+            tokio::join!(send, self.admin.stream(Method::PUT, &path, StreamBody::new(frames).boxed_unsync()));
+        sent.and(answer.map(drop))
+    }
+}

@@ -1,0 +1,47 @@
+//! `onggi admin trace`: shows the requests of all machines as they end, or the last slow and failed ones.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::Args;
+
+use crate::admin::message::hosts::Requests;
+use crate::cli::https::AdminClient;
+use crate::cli::output;
+use crate::observability::recent::Finished;
+
+const POLL: Duration = Duration::from_millis(500);
+
+#[derive(Debug, Args)]
+pub struct TraceArguments {
+    /// Show the last slow or failed requests, and end
+    #[arg(long)]
+    notable: bool,
+}
+
+pub async fn run(client: &AdminClient, TraceArguments { notable }: TraceArguments, json: bool) -> Result<()> {
+    let mut after = String::new();
+    loop {
+        let Requests { requests, next, missed } =
+            client.get(&format!("/requests?notable={notable}&after={after}")).await?;
+        if missed > 0 {
+            eprintln!("{missed} requests were too many to show");
+        }
+        for request in requests {
+            println!("{}", if json { serde_json::to_string(&request)? } else { line(&request) });
+        }
+        if notable {
+            return Ok(());
+        }
+        after = next;
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+fn line(request: &Finished) -> String {
+    let Finished { status, ms, operation, method, path, client, .. } = request;
+    let (user, error) = (request.user.as_deref().unwrap_or("-"), request.error_code.as_deref().unwrap_or(""));
+    let (time, host) = (output::time(request.time_ms), request.host.unwrap_or(0));
+    let line = format!("{time} host {host} {client} {user} {status} {ms:>5} ms {operation} {method} {path} {error}");
+    line.trim_end().replace(char::is_control, "\u{fffd}")
+}

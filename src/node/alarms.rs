@@ -1,0 +1,63 @@
+//! Alarms that a machine can tell by itself, under the names of the alerts in docs/operate/examples/alerts.yaml.
+//! Does not own: those that need a history, which Prometheus has.
+
+use std::time::SystemTime;
+
+use crate::admin::message::Status;
+use crate::admin::message::hosts::{Alarm, Severity};
+use crate::node::clock;
+use crate::observability::export;
+use crate::observability::recent::{Finished, unix_ms};
+
+/// How long a failed request keeps its alarm firing.
+const FAILURE_MS: u64 = 5 * 60_000;
+const DAY_SECONDS: i64 = 86_400;
+
+/// What the status does not have.
+pub struct Signs {
+    pub clock_ahead_ms: i64,
+    pub certificate_end_seconds: i64,
+    pub groups_without_majority: usize,
+    pub notable: Vec<Finished>,
+}
+
+/// Returns the urgent ones first.
+pub fn firing(status: &Status, signs: &Signs) -> Vec<Alarm> {
+    use Severity::{Page, Ticket};
+    let (mut alarms, now_ms) = (Vec::new(), unix_ms(SystemTime::now()));
+    let mut fire = |is_firing: bool, severity: Severity, name: &str, text: &str| {
+        alarms.extend(is_firing.then(|| Alarm { name: name.to_owned(), severity, text: text.to_owned() }));
+    };
+    status.failures.iter().for_each(|failure| fire(true, Page, "OnggiDriveFailed", failure));
+    for disk in status.drives.iter().filter(|disk| disk.failure.is_none() && !disk.drive.takes_objects) {
+        fire(true, Page, "OnggiDriveFull", &format!("the disk of node {} ({}) is full", disk.node, disk.data_dir));
+    }
+    let groups = signs.groups_without_majority;
+    fire(groups > 0, Page, "OnggiNoMajority", &format!("{groups} groups have no majority: bring the nodes back"));
+    fire(status.repair_is_held, Page, "OnggiRepairHeld", "so many nodes look gone that nothing is repaired");
+    let lost = "no good copy of some bytes was found; the log of this machine names the objects";
+    fire(status.repair.unrepairable > 0, Page, "OnggiBytesLost", lost);
+    let answered = |status| signs.notable.iter().any(|one| one.status == status && one.time_ms + FAILURE_MS > now_ms);
+    fire(answered(500), Page, "OnggiRequestsFail", "requests ended with 500 in the last five minutes");
+    fire(answered(507), Page, "OnggiUploadsRefused", "uploads were refused in the last five minutes: disks are full");
+    if let Some(warning) = clock::warning(signs.clock_ahead_ms) {
+        let is_wrong = signs.clock_ahead_ms.abs() > 300_000;
+        fire(is_wrong, Page, "OnggiClockWrong", &warning);
+        fire(!is_wrong, Ticket, "OnggiClockDrifts", &warning);
+    }
+    let days = (signs.certificate_end_seconds - (now_ms / 1000) as i64) / DAY_SECONDS;
+    fire(days < 3, Page, "OnggiCertificateEnds", "the certificate has ended, or ends within three days");
+    fire((3..14).contains(&days), Ticket, "OnggiCertificateEndsSoon", &format!("the certificate ends in {days} days"));
+    status.problems.iter().for_each(|problem| fire(true, Ticket, "OnggiNotReady", problem));
+    let is_damaged = status.chunks.damaged_chunks > 0 || status.scrub.errors > 0;
+    fire(is_damaged, Ticket, "OnggiDamage", "a disk of this machine has lost bytes");
+    let dropped: u64 = export::dropped().iter().filter(|(to, _)| *to != "traces").map(|(_, dropped)| dropped).sum();
+    fire(
+        dropped > 0,
+        Ticket,
+        "OnggiAuditLost",
+        &format!("{dropped} entries of the audit log were lost since the start"),
+    );
+    alarms.sort_by_key(|alarm| alarm.severity);
+    alarms
+}

@@ -1,0 +1,74 @@
+//! Asks all machines for their status or their recent requests (`HOST_REPORT`), and answers for this one.
+//! Questions and answers are the JSON of the admin API, so releases understand each other as its clients do.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::{BoxFuture, join_all, ready};
+use onggi_cluster::metadata::membership::{NodeRecord, NodeState};
+use onggi_cluster::peer::{Caller, Handler, Method, Payload};
+use onggi_cluster::{Error, ErrorKind, Result};
+
+use crate::admin::message::hosts::{HostAnswer, HostQuestion, HostReport};
+use crate::admin::router::System;
+use crate::node::local_node::LocalNode;
+use crate::node::system::HostSystem;
+
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
+
+pub async fn ask_all(system: &HostSystem, here: Option<Arc<LocalNode>>, question: HostQuestion) -> Vec<HostReport> {
+    let Some(here) = here else { return Vec::new() };
+    let placement = here.cluster.placement();
+    let mut hosts: BTreeMap<_, Vec<&NodeRecord>> = BTreeMap::new();
+    for record in placement.nodes.values().filter(|record| record.state != NodeState::Removed) {
+        hosts.entry(record.host).or_default().push(record);
+    }
+    let (here, question) = (&here, &question);
+    let reports = hosts.into_iter().map(|(host, nodes)| async move {
+        let up = nodes.iter().find(|record| here.cluster.is_up(record.node));
+        let answer = match up {
+            _ if here.host() == Some(host) => Some(answer(system, host.0, question)),
+            Some(record) => ask(here, record, question).await,
+            None => None,
+        };
+        HostReport {
+            host: host.0,
+            nodes: nodes.iter().map(|record| record.node.0).collect(),
+            web_address: up.or(nodes.first()).map(|record| record.web_address.clone()).unwrap_or_default(),
+            is_up: up.is_some(),
+            answer,
+        }
+    });
+    join_all(reports.collect::<Vec<_>>()).await
+}
+
+async fn ask(here: &LocalNode, record: &NodeRecord, question: &HostQuestion) -> Option<HostAnswer> {
+    let request = serde_json::to_vec(&(record.host.0, question)).ok()?;
+    let answer = here.peers.call(record.node, Method::HOST_REPORT, vec![request.into()], ANSWER_TIME_MAX).await;
+    serde_json::from_slice(&answer.ok()?).ok()
+}
+
+fn answer(system: &HostSystem, host: u64, question: &HostQuestion) -> HostAnswer {
+    match question {
+        HostQuestion::Status => HostAnswer::Status(Box::new(system.status())),
+        HostQuestion::Notable => HostAnswer::Notable(system.recent().notable()),
+        HostQuestion::Live(after) => {
+            let after = after.iter().find(|(of, _)| *of == host).map(|(_, after)| *after);
+            HostAnswer::Live(system.recent().live(after))
+        }
+    }
+}
+
+/// The reference is weak, because the system has the nodes that have this handler.
+pub fn handler(system: Weak<HostSystem>) -> impl Handler {
+    move |_from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
+        let answered = system.upgrade().and_then(|system| {
+            let (host, question) = serde_json::from_slice(&request).ok()?;
+            serde_json::to_vec(&answer(&system, host, &question)).ok()
+        });
+        let unknown = || Error::new(ErrorKind::NotFound, "this release does not know the question");
+        Box::pin(ready(answered.map(|answer| vec![answer.into()]).ok_or_else(unknown)))
+    }
+}

@@ -1,0 +1,239 @@
+"""`onggi admin backup` into a folder and into an S3 store, and back into machines of another shape."""
+
+import json
+import os
+import shutil
+import subprocess
+import tarfile
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from dataclasses import replace
+
+import pytest
+import requests
+
+from drive_pair import Drive
+from drive_user import administer, endpoint_of, sign_up
+from payload import KIB, MIB, payload
+from server import Server
+from test_encryption import KEY, sse_c
+from test_iam import code_of
+from test_iam_limits import enable_versioning
+from test_import import TOMORROW, contents
+from test_named_keys import BINARY, manage, start, under
+from test_released import RELEASES, ROOT_KEY, look
+from test_replication import wait_until
+
+CANARY = b"a canary in the jar. "
+
+
+def begin(server, *command, store=None):
+    keys = {"ONGGI_ROOT_ACCESS_KEY": server.endpoint.access_key, "ONGGI_ROOT_SECRET_KEY": server.endpoint.secret_key}
+    if store:
+        keys |= {"BACKUP_ACCESS_KEY": store.access_key, "BACKUP_SECRET_KEY": store.secret_key}
+    command = [BINARY, "admin", "--endpoint", server.web, "--data-dir", server.data_dir, "--json", "backup", *command]
+    return subprocess.Popen(command, env=keys, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+
+
+def backup(server, *command, store=None):
+    process = begin(server, *command, store=store)
+    printed, complaints = process.communicate()
+    assert process.returncode == 0, complaints
+    return json.loads(printed)
+
+
+def refusal(server, *command):
+    process = begin(server, *command)
+    complaints = process.communicate()[1]
+    assert process.returncode == 1
+    return complaints
+
+
+def admin(server, *command):
+    return json.loads(administer(BINARY, server, "--json", *command))
+
+
+def successor(stack, folder, old, *settings):
+    return start(stack, folder, *settings, master_key=(old.data_dir / "master-key").read_text().strip())
+
+
+def moved(endpoint, server):
+    """Returns a client of the new server with a key of the old one."""
+    return replace(endpoint, url=server.endpoint.url, ca_file=server.endpoint.ca_file).boto3()
+
+
+def files_in(place):
+    return sorted(path for path in place.rglob("*") if path.is_file())
+
+
+def fill(s3):
+    s3.create_bucket(Bucket="jars", ObjectLockEnabledForBucket=True)
+    s3.put_bucket_tagging(Bucket="jars", Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
+    for size in (0, 100, 200 * KIB, 9 * MIB):
+        s3.put_object(Bucket="jars", Key="k", Body=payload(size), Tagging=f"size={size}")
+    s3.delete_object(Bucket="jars", Key="k")
+    s3.put_object(Bucket="jars", Key="locked", Body=b"x", ObjectLockMode="COMPLIANCE", ObjectLockRetainUntilDate=TOMORROW)
+    for name, how in [("s3", {"ServerSideEncryption": "AES256"}), ("kms", under("payroll"))]:
+        for times in (10, 500_000):
+            s3.put_object(Bucket="jars", Key=f"{name}/{times}", Body=CANARY * times, **how)
+    for key in ("kms/10", "kms/500000"):
+        s3.copy_object(Bucket="jars", Key=f"copy of {key}", CopySource=f"jars/{key}")
+    s3.create_bucket(Bucket="plain")
+    s3.put_object(Bucket="plain", Key="own key", Body=CANARY * 10_000, **sse_c(KEY))
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(lambda number: s3.put_object(Bucket="plain", Key=f"small/{number}", Body=payload(20 * KIB, number)), range(300)))
+    upload = {"Bucket": "plain", "Key": "unfinished"}
+    upload["UploadId"] = s3.create_multipart_upload(**upload)["UploadId"]
+    return upload, s3.upload_part(**upload, PartNumber=1, Body=payload(6 * MIB))["ETag"]
+
+
+def test_everything_comes_back_on_six_disks_after_breaks(tmp_path):
+    place = tmp_path / "backups"
+    with ExitStack() as stack:
+        old = start(stack, tmp_path / "old")
+        manage(old, "create", "payroll")
+        ann = sign_up(BINARY, old, "ann")
+        keys, drive = endpoint_of(BINARY, old, "ann"), Drive(ann)
+        upload, etag = fill(keys.boto3())
+        for path, size in [("/a/notes", 10), ("/a/notes", MIB), ("/gone", 300 * KIB)]:
+            drive.put(path, payload(size))
+        trashed = drive.call("delete", path="/gone")
+        link = drive.session.post(f"{ann.url}/links/create", json={"path": "/a"}, timeout=60).json()["url"]
+
+        interrupted = begin(old, "create", place)
+        while interrupted.poll() is None and not list(place.glob("large/*/*")):
+            time.sleep(0.002)
+        interrupted.kill()
+        interrupted.communicate()
+        backup(old, "create", place)
+        assert backup(old, "create", place)["bytes"] == 0
+        keys.boto3().put_object(Bucket="plain", Key="small/150", Body=b"changed")
+        assert 0 < backup(old, "create", place, "--keep", "1")["bytes"] < 5 * MIB
+        assert len(backup(old, "list", place)["backups"]) == 1
+        assert backup(old, "check", place)["bytes"] > 40 * MIB
+        secrets = [CANARY, keys.secret_key.encode(), KEY, (old.data_dir / "master-key").read_bytes().strip()]
+        assert not [file for file in files_in(place) if any(secret in file.read_bytes() for secret in secrets)]
+        assert "has had users" in refusal(old, "restore", place)
+
+        disks = ",".join(str(tmp_path / "new" / f"disk{number}") for number in range(5))
+        new = successor(stack, tmp_path / "new", old, f"storage.more_data_dirs={disks}", "cluster.groups=3")
+        wait_until("large objects get shards", lambda: "shards" in admin(new, "status")["safety"]["code"])
+        interrupted = begin(new, "restore", place)
+        while interrupted.poll() is None and "/blobs/" not in new.log.read_text():
+            time.sleep(0.002)
+        interrupted.kill()
+        interrupted.communicate()
+        new.restart()
+        with pytest.raises(subprocess.CalledProcessError) as refused:
+            admin(new, "user", "create", "bob")
+        assert "is being restored" in refused.value.stderr
+        backup(new, "restore", place)
+
+        s3, before = moved(keys, new), keys.boto3()
+        assert contents(s3, "jars") == contents(before, "jars")
+        assert s3.list_object_versions(Bucket="jars")["Versions"] == before.list_object_versions(Bucket="jars")["Versions"]
+        assert s3.get_bucket_tagging(Bucket="jars")["TagSet"] == [{"Key": "a", "Value": "b"}]
+        assert s3.get_object(Bucket="plain", Key="own key", **sse_c(KEY))["Body"].read() == CANARY * 10_000
+        for number in range(300):
+            expected = b"changed" if number == 150 else payload(20 * KIB, number)
+            assert s3.get_object(Bucket="plain", Key=f"small/{number}")["Body"].read() == expected
+        s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": etag}]})
+        assert s3.get_object(Bucket="plain", Key="unfinished")["Body"].read() == payload(6 * MIB)
+        there = Drive(replace(ann, url=new.web, ca_file=new.endpoint.ca_file))
+        assert there.call("list_revisions", path="/a/notes") == drive.call("list_revisions", path="/a/notes")
+        there.call("undelete", trash_id=trashed["trash_id"])
+        assert (there.get("/a/notes"), there.get("/gone")) == (payload(MIB), payload(300 * KIB))
+        assert "notes" in requests.get(f"{link.replace(old.web, new.web)}/list", verify=str(new.endpoint.ca_file), timeout=60).text
+        assert admin(new, "user", "create", "bob")["id"] == 3
+        assert code_of(new.endpoint.boto3().create_bucket, Bucket="jars") == "BucketAlreadyExists"
+        # The new machine goes on in the same place, and has the bytes there already.
+        assert backup(new, "create", place)["bytes"] < 8 * MIB
+
+        # The counts of names came along: a copy outlives its source, and the bytes go with the last one.
+        for key, has_names_left in [("kms/500000", True), ("copy of kms/500000", False)]:
+            s3.delete_object(Bucket="jars", Key=key, VersionId=s3.head_object(Bucket="jars", Key=key)["VersionId"])
+            assert (admin(new, "status")["sweep"]["waiting"] == 0) == has_names_left
+
+
+def test_a_busy_cluster_goes_to_an_s3_store_and_old_backups_are_deleted(tmp_path, http_server):
+    store = http_server.endpoint
+    store.boto3().create_bucket(Bucket="backups")
+    place = f"{store.url}/backups/of onggi"
+    with ExitStack() as stack:
+        old = start(stack, tmp_path / "old")
+        s3, stop = old.endpoint.boto3(), threading.Event()
+        s3.create_bucket(Bucket="busy")
+        s3.put_object(Bucket="busy", Key="early", Body=payload(9 * MIB))
+        backup(old, "create", place, store=store)
+        s3.delete_object(Bucket="busy", Key="early")
+
+        def overwrite(size):
+            number = 0
+            while not stop.is_set():
+                number += 1
+                s3.put_object(Bucket="busy", Key=f"{size}/{number % 5}", Body=payload(size, number), Metadata={"seed": str(number)})
+
+        with ThreadPoolExecutor(2) as pool:
+            writers = [pool.submit(overwrite, size) for size in (KIB, 100 * KIB)]
+            try:
+                wait_until("all keys are there", lambda: s3.list_objects_v2(Bucket="busy")["KeyCount"] == 10)
+                assert backup(old, "create", place, "--keep", "1", store=store)["deleted_backups"] == 1
+            finally:
+                stop.set()
+            assert [writer.result() for writer in writers] == [None, None]
+        assert sum(file["Size"] for file in store.boto3().list_objects_v2(Bucket="backups")["Contents"]) < MIB
+
+        new = successor(stack, tmp_path / "new", old)
+        backup(new, "restore", place, store=store)
+        restored = new.endpoint.boto3()
+        listed = restored.list_objects_v2(Bucket="busy")["Contents"]
+        for entry in listed:
+            got = restored.get_object(Bucket="busy", Key=entry["Key"])
+            assert got["Body"].read() == payload(entry["Size"], int(got["Metadata"]["seed"]))
+        assert (len(listed), admin(new, "bucket", "list")["buckets"][0]["bytes"]) == (10, 505 * KIB)
+
+
+def test_damage_is_named_and_a_lost_master_key_costs_only_secrets(tmp_path):
+    place = tmp_path / "backups"
+    with ExitStack() as stack:
+        old = start(stack, tmp_path / "old")
+        admin(old, "user", "create", "ann")
+        keys = endpoint_of(BINARY, old, "ann")
+        s3 = keys.boto3()
+        s3.create_bucket(Bucket="jars")
+        enable_versioning(s3, "jars")
+        s3.put_object(Bucket="jars", Key="hurt", Body=payload(9 * MIB))
+        s3.put_object(Bucket="jars", Key="whole", Body=payload(MIB))
+        backup(old, "create", place)
+        second_piece = next(place.glob("large/*/*.1"))
+        os.truncate(second_piece, 1000)
+        assert "ann: the object `hurt`" in refusal(old, "check", place)
+        shutil.copytree(place, tmp_path / "damaged")
+        backup(old, "create", place, "--full")
+        backup(old, "check", place)
+
+        new = start(stack, tmp_path / "new")
+        assert "another cluster" in refusal(new, "create", place)
+        restore = ["restore", tmp_path / "damaged", "--without-master-key"]
+        assert "another master key" in refusal(new, *restore[:2])
+        assert "--skip-damaged" in refusal(new, *restore)
+        assert "ann: the object `hurt`" in refusal(new, *restore, "--skip-damaged")
+        assert code_of(moved(keys, new).list_buckets) == "InvalidAccessKeyId"
+        s3 = endpoint_of(BINARY, new, "ann").boto3()
+        assert s3.get_object(Bucket="jars", Key="whole")["Body"].read() == payload(MIB)
+        s3.delete_object(Bucket="jars", Key="hurt", VersionId=s3.head_object(Bucket="jars", Key="hurt")["VersionId"])
+
+
+def test_data_of_the_first_release_is_backed_up_and_restored(tmp_path):
+    with tarfile.open(RELEASES / "0d1ef5e/stopped.tar.xz") as packed:
+        packed.extractall(tmp_path, filter="data")
+    with ExitStack() as stack:
+        old = Server.start(BINARY, tmp_path, tls=True)
+        stack.callback(old.stop)
+        old.endpoint = replace(old.endpoint, **ROOT_KEY)
+        backup(old, "create", tmp_path / "backups")
+        new = successor(stack, tmp_path / "new", old)
+        backup(new, "restore", tmp_path / "backups")
+        assert look(moved(old.endpoint, new)) == json.loads((RELEASES / "0d1ef5e/found.json").read_text())
