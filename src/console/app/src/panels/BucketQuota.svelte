@@ -20,8 +20,12 @@
     })
 </script>
 
-<p>{t('bucket_quota_text')}</p>
-<ShortForm submit={save}>
-  <SizeField label={t('user_quota')} bind:bytes={quota} />
-  <Button type="submit">{t('save')}</Button>
-</ShortForm>
+{#if bucket.versioning === 'revisions'}
+  <p>{t('bucket_quota_drive', { name: bucket.owner })}</p>
+{:else}
+  <p>{t('bucket_quota_text')}</p>
+  <ShortForm submit={save}>
+    <SizeField label={t('user_quota')} bind:bytes={quota} />
+    <Button type="submit">{t('save')}</Button>
+  </ShortForm>
+{/if}

@@ -332,6 +332,7 @@ export const en = {
   website_error: 'Page for errors (optional)',
   website_private: 'Visitors see only files that anybody may read: see Public access.',
   bucket_quota: 'Quota',
+  bucket_quota_drive: 'This is the drive of {name}. To limit it, set the quota of this user.',
   bucket_quota_text: 'Counts this bucket with its old versions; when it is full, uploads are refused. The owner’s quota holds, too.',
   cors_title: 'Other websites (CORS)',
   cors_text: 'Scripts of these websites may read files here, as far as the user or the public may.',

@@ -314,6 +314,7 @@ export const ko: Table = {
   website_error: '오류 페이지(선택)',
   website_private: '방문자는 누구나 읽을 수 있는 파일만 볼 수 있습니다. 공개 접근을 확인하세요.',
   bucket_quota: '할당량',
+  bucket_quota_drive: '{name} 사용자의 드라이브입니다. 제한하려면 이 사용자의 할당량을 설정하세요.',
   bucket_quota_text: '이전 버전을 포함한 이 버킷의 크기를 셉니다. 가득 차면 업로드가 거부됩니다. 소유자의 할당량도 함께 적용됩니다.',
   cors_title: '다른 웹사이트(CORS)',
   cors_text: '이 웹사이트의 스크립트는 사용자 권한이나 공개 범위 안에서 이곳의 파일을 읽을 수 있습니다.',
