@@ -13,12 +13,13 @@ BINARY ?=
 
 SEEDS ?= 400
 
-.PHONY: help run cluster build packages test test-rust test-computing test-others test-clients test-console test-packages simulate lint doc bench
+.PHONY: help run cluster build packages release test test-rust test-computing test-others test-clients test-console test-packages simulate lint doc bench
 
 help:
 	@echo "make run     build a release binary and start a node on this machine (DATA_DIR=$(DATA_DIR))"
 	@echo "make cluster start three nodes on this machine, and say how to break one and watch it heal"
 	@echo "make packages  a .deb, an .rpm, a tarball and a container image, in $(CARGO_TARGET_DIR)/packages; of BINARY, if it is given"
+	@echo "make release VERSION=1.2.0  set the version, commit, make the packages, tag (docs/internals/testing.md)"
 	@echo "make test-packages  install and use them in a new Debian"
 	@echo "make test    every test: Rust, then real S3 clients against the real binary"
 	@echo "make simulate  clusters on one thread under faults, from SEEDS=$(SEEDS) seeds (docs/internals/testing.md)"
@@ -38,6 +39,9 @@ build:
 packages: $(if $(BINARY),,build)
 	@.ci/setup packages
 	@.ci/packages/build $(or $(BINARY),$(CARGO_TARGET_DIR)/release/onggi)
+
+release:
+	@.ci/release $(VERSION)
 
 # Installs, upgrades and removes the packages in a new Debian, whose packages it downloads.
 test-packages:

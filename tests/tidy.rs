@@ -207,7 +207,16 @@ fn repeatable(source: &Source) -> Vec<String> {
 /// Operations of the files API are defined in tables, which also make docs/files/openapi.json. Only the protocols of
 /// others (Dropbox, Google, tus) and the pages of the description have separate routes.
 fn undescribed_routes(source: &Source) -> Vec<String> {
-    let exempt = ["compat/dropbox.rs", "compat/google.rs", "compat/tus.rs", "description.rs"];
+    // Protocols of others are described by them.
+    let exempt = [
+        "compat/dropbox.rs",
+        "compat/google.rs",
+        "compat/tus.rs",
+        "compat/webdav.rs",
+        "compat/webdav/nextcloud.rs",
+        "accounts/login_flow.rs",
+        "description.rs",
+    ];
     let inside = source.path.strip_prefix("src/files/").filter(|path| !exempt.contains(path));
     let found = code_lines(source).filter(|(_, line)| inside.is_some() && line.contains(".route("));
     found

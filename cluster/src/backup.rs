@@ -146,6 +146,15 @@ impl Backups {
         }
     }
 
+    /// Returns when the cluster was founded, which tells it from others, and the backup that is being restored.
+    pub async fn state(&self) -> Result<(u64, Option<u64>)> {
+        let read = |view: &dyn MetadataView| {
+            let founded_ms = account::query::cluster(view)?.map_or(0, |cluster| cluster.created_ms);
+            Ok((founded_ms, backup::restore(view)?.map(|restore| restore.backup_ms)))
+        };
+        self.metadata.read(Route::System, read).await
+    }
+
     /// Returns the packs of a user, or those of the accounts.
     pub async fn packs(&self, user: Option<UserId>) -> Result<Packs> {
         self.level().await?;

@@ -43,7 +43,7 @@ pub async fn require_admin(State(api): State<AdminApi>, request: Request, next: 
     let (head, body) = request.into_parts();
     let action = Action::of(&head);
     let admitted = async {
-        if ["/backup/", "/restores/"].iter().any(|prefix| path_of(&head).starts_with(prefix)) {
+        if is_of_backup(path_of(&head)) {
             return Ok((admit(&api, &head, None).await?, body));
         }
         let body = read(body).await?;
@@ -68,6 +68,10 @@ pub async fn require_admin(State(api): State<AdminApi>, request: Request, next: 
     // Responses may contain secrets, which browsers must not cache.
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response
+}
+
+fn is_of_backup(path: &str) -> bool {
+    ["/backup/", "/restores/"].iter().any(|prefix| path.starts_with(prefix))
 }
 
 async fn read(body: Body) -> Result<Bytes, AdminError> {
@@ -178,7 +182,9 @@ impl Action {
     pub fn done(&self, user: &str, access_key: &str, status: StatusCode) {
         let (method, path) = (self.method.as_str(), self.path.as_str());
         // Watchers ask every second, and a backup for each large object. The access log has these.
-        if status.is_success() && (matches!(path, "/hosts" | "/requests") || path.contains("/blobs/")) {
+        if status.is_success()
+            && (matches!(path, "/hosts" | "/requests") || is_of_backup(path) && path.contains("/blobs/"))
+        {
             return;
         }
         tracing::info!(target: "onggi::audit", user, access_key, method, path, status = status.as_u16(), "admin request");

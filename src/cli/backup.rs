@@ -37,12 +37,8 @@ pub enum BackupCommand {
     Create {
         #[command(flatten)]
         place: PlaceArguments,
-        /// Afterwards, delete all backups there but so many of the latest
-        #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
-        keep: Option<u32>,
-        /// Copy everything again, which replaces damaged files
-        #[arg(long)]
-        full: bool,
+        #[command(flatten)]
+        options: create::Options,
     },
     /// List the backups in a place
     List {
@@ -55,12 +51,8 @@ pub enum BackupCommand {
     Restore {
         #[command(flatten)]
         which: Which,
-        /// The master key is lost: restore without access keys, and with encrypted objects unreadable
-        #[arg(long)]
-        without_master_key: bool,
-        /// Go on if bytes of objects are damaged in the backup; these objects cannot be read then
-        #[arg(long)]
-        skip_damaged: bool,
+        #[command(flatten)]
+        options: restore::Options,
     },
 }
 
@@ -96,9 +88,9 @@ pub async fn run(connection: &ConnectionArguments, command: BackupCommand) -> Re
     let report = Report::default();
     let (done, name) = match command {
         BackupCommand::List { place } => return list(&place.open()?, connection.json).await,
-        BackupCommand::Create { place, keep, full } => {
+        BackupCommand::Create { place, options } => {
             let job = Job { admin: AdminClient::new(connection)?, repository: place.open()?, report: &report };
-            ("copied", job.create(keep, full).await?)
+            ("copied", job.create(options).await?)
         }
         BackupCommand::Check(Which { place, at }) => {
             let repository = place.open()?;
@@ -106,10 +98,10 @@ pub async fn run(connection: &ConnectionArguments, command: BackupCommand) -> Re
             check(&repository, &snapshot, &report).await?;
             ("verified", snapshot.name())
         }
-        BackupCommand::Restore { which, without_master_key, skip_damaged } => {
+        BackupCommand::Restore { which, options } => {
             let job = Job { admin: AdminClient::new(connection)?, repository: which.place.open()?, report: &report };
             let snapshot = job.repository.latest(&which.at).await?;
-            job.restore(&snapshot, restore::Options { without_master_key, skip_damaged }).await?;
+            job.restore(&snapshot, options).await?;
             ("restored", snapshot.name())
         }
     };

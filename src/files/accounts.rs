@@ -5,6 +5,7 @@ mod access_keys;
 mod app_passwords;
 mod authorize;
 mod console_session;
+mod login_flow;
 mod redirect;
 mod request_body;
 mod sessions;
@@ -24,6 +25,7 @@ use serde::Serialize;
 use utoipa_axum::router::UtoipaMethodRouter;
 use utoipa_axum::routes;
 
+use crate::files::accounts::login_flow::WaitingCodes;
 use crate::files::auth::{AuthError, COOKIE_NAME, Result, authenticate};
 use crate::files::description;
 use crate::services::account_service::{AccountError, AccountService, CONSOLE_LIFE, Caller};
@@ -36,8 +38,8 @@ pub fn account_id(user: onggi_cluster::id::UserId) -> String {
     format!("onggi:{:034x}", user.0)
 }
 
-// Router of the accounts API. Every route requires an `AuthenticatedCaller`, except `/oauth2/*` and the sign-in of the
-// web page.
+// Router of the accounts API. Every route requires an `AuthenticatedCaller`, except `/oauth2/*` and the sign-ins of the
+// web page and of apps.
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -46,17 +48,19 @@ pub struct Accounts {
     pub(crate) identity: IdentityService,
     pub(crate) single_sign_on: SingleSignOn,
     pub(crate) redirect_uris: Arc<[String]>,
+    waiting_codes: WaitingCodes,
 }
 
 impl Accounts {
     /// `redirect_uris`: the allowed redirect URIs, besides loopback addresses.
     pub fn new(services: &Services, redirect_uris: &[String]) -> Self {
         let Services { accounts: service, identity, single_sign_on, .. } = services.clone();
-        Self { service, identity, single_sign_on, redirect_uris: redirect_uris.into() }
+        let redirect_uris = redirect_uris.iter().cloned().chain([login_flow::RETURN_PATH.to_owned()]).collect();
+        Self { service, identity, single_sign_on, redirect_uris, waiting_codes: WaitingCodes::default() }
     }
 
     pub fn router(self) -> Router {
-        Router::from(description::routed(operations())).with_state(self)
+        Router::from(description::routed(operations())).merge(login_flow::router()).with_state(self)
     }
 }
 

@@ -3,3 +3,4 @@
 pub mod dropbox;
 pub mod google;
 pub mod tus;
+pub mod webdav;

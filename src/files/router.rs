@@ -8,7 +8,7 @@ use onggi_cluster::id::UserId;
 use utoipa_axum::router::UtoipaMethodRouter;
 use utoipa_axum::routes;
 
-use crate::files::compat::{dropbox, google, tus};
+use crate::files::compat::{dropbox, google, tus, webdav};
 use crate::files::cursor::{CursorKey, SealKey};
 use crate::files::description;
 use crate::files::operations::{
@@ -112,6 +112,7 @@ impl DriveApi {
             .merge(google::router())
             .merge(tus::router())
             .merge(dropbox::router())
+            .merge(webdav::router())
             .with_state(self)
     }
 }

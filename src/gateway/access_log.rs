@@ -94,7 +94,8 @@ impl RequestEnd {
 
     fn tell_others(&self, status: u16, operation: &'static str, elapsed: Duration, note: &Note) {
         // Those who watch would see little but themselves.
-        if matches!(operation, "healthz" | "readyz" | "metrics" | "console") || self.path == "/admin/v1/requests" {
+        let is_watching = operation == "admin" && status == 200 && self.path == "/admin/v1/requests";
+        if is_watching || matches!(operation, "healthz" | "readyz" | "metrics" | "console") {
             return;
         }
         let bytes_received = self.bytes_received.load(Ordering::Relaxed);

@@ -20,6 +20,7 @@ use crate::admin::{AdminApi, PATH_PREFIX};
 use crate::console;
 use crate::files::accounts::Accounts;
 use crate::files::auth::PeerAddress;
+use crate::files::compat::webdav;
 use crate::files::{DriveApi, description};
 use crate::gateway::access_log::RequestId;
 use crate::gateway::connection::ConnectionInfo;
@@ -190,6 +191,8 @@ fn operation_name(path: &str) -> OperationName {
         _ if path == "/docs" || path.starts_with("/docs/") => "docs",
         _ if path.starts_with("/2/") => "dropbox",
         _ if path.starts_with("/drive/v3/") || path.starts_with("/upload/drive/v3/") => "google",
+        _ if webdav::owns(path) => "webdav",
+        _ if path.starts_with("/index.php/login/") => "oauth2",
         _ if console::owns(path) => "console",
         _ => "unknown",
     })

@@ -86,6 +86,11 @@ pub fn noting<F: Future>(note: Arc<Mutex<Note>>, answering: F) -> impl Future<Ou
     NOTE.scope(note, answering)
 }
 
+/// For a part of the request that runs in a task of its own.
+pub fn still_noting<F: Future>(part: F) -> impl Future<Output = F::Output> {
+    noting(NOTE.try_with(Arc::clone).unwrap_or_default(), part)
+}
+
 pub fn is_asked_by(user: &str) {
     write(|note| note.user = Some(user.to_owned()));
 }

@@ -143,13 +143,13 @@ def test_everything_comes_back_on_six_disks_after_breaks(tmp_path):
         assert s3.get_object(Bucket="plain", Key="unfinished")["Body"].read() == payload(6 * MIB)
         there = Drive(replace(ann, url=new.web, ca_file=new.endpoint.ca_file))
         assert there.call("list_revisions", path="/a/notes") == drive.call("list_revisions", path="/a/notes")
-        there.call("undelete", trash_id=trashed["trash_id"])
+        there.call("undelete", trashed=trashed["trashed"])
         assert (there.get("/a/notes"), there.get("/gone")) == (payload(MIB), payload(300 * KIB))
-        assert "notes" in requests.get(f"{link.replace(old.web, new.web)}/list", verify=str(new.endpoint.ca_file), timeout=60).text
-        assert admin(new, "user", "create", "bob")["id"] == 3
+        assert "notes" in requests.post(f"{link.replace(old.web, new.web)}/list", verify=str(new.endpoint.ca_file), timeout=60).text
+        assert admin(new, "user", "create", "bob")["users"][0]["id"] == 3
         assert code_of(new.endpoint.boto3().create_bucket, Bucket="jars") == "BucketAlreadyExists"
         # The new machine goes on in the same place, and has the bytes there already.
-        assert backup(new, "create", place)["bytes"] < 8 * MIB
+        assert backup(new, "create", place, "--take-over")["bytes"] < 8 * MIB
 
         # The counts of names came along: a copy outlives its source, and the bytes go with the last one.
         for key, has_names_left in [("kms/500000", True), ("copy of kms/500000", False)]:
@@ -186,6 +186,8 @@ def test_a_busy_cluster_goes_to_an_s3_store_and_old_backups_are_deleted(tmp_path
         assert sum(file["Size"] for file in store.boto3().list_objects_v2(Bucket="backups")["Contents"]) < MIB
 
         new = successor(stack, tmp_path / "new", old)
+        too_early = begin(new, "create", place, "--keep", "1", store=store)
+        assert "--take-over" in too_early.communicate()[1]
         backup(new, "restore", place, store=store)
         restored = new.endpoint.boto3()
         listed = restored.list_objects_v2(Bucket="busy")["Contents"]
@@ -214,7 +216,11 @@ def test_damage_is_named_and_a_lost_master_key_costs_only_secrets(tmp_path):
         backup(old, "create", place, "--full")
         backup(old, "check", place)
 
-        new = start(stack, tmp_path / "new")
+        # It logs an error for the bytes that it lacks.
+        (tmp_path / "new").mkdir()
+        new = Server.start(BINARY, tmp_path / "new", tls=True)
+        stack.enter_context(new.process)
+        stack.callback(new.process.kill)
         assert "another cluster" in refusal(new, "create", place)
         restore = ["restore", tmp_path / "damaged", "--without-master-key"]
         assert "another master key" in refusal(new, *restore[:2])
@@ -223,6 +229,7 @@ def test_damage_is_named_and_a_lost_master_key_costs_only_secrets(tmp_path):
         assert code_of(moved(keys, new).list_buckets) == "InvalidAccessKeyId"
         s3 = endpoint_of(BINARY, new, "ann").boto3()
         assert s3.get_object(Bucket="jars", Key="whole")["Body"].read() == payload(MIB)
+        assert "has lost the bytes of the object `hurt`" in refusal(new, "create", tmp_path / "of the new one")
         s3.delete_object(Bucket="jars", Key="hurt", VersionId=s3.head_object(Bucket="jars", Key="hurt")["VersionId"])
 
 

@@ -1,4 +1,4 @@
-"""`onggi admin import` from a real MinIO, and from another Onggi."""
+"""`onggi admin import` from a real MinIO and Garage, and from another Onggi."""
 
 import base64
 import io
@@ -250,3 +250,49 @@ def test_from_another_onggi_and_who_may_import(move, endpoint, https_server, s3,
         assert code_of(with_origin(endpoint.boto3(), wrong).put_object, Bucket=bucket, Key="old") == "InvalidArgument"
     with_origin(endpoint.boto3()).put_object(Bucket=bucket, Key="old")
     assert s3.head_object(Bucket=bucket, Key="old")["LastModified"].timestamp() == 1
+
+
+def test_from_garage(move, tmp_path):
+    """Garage has no versions, tags or locks, and tells its keys only to its operator."""
+    port, rpc = free_ports(2)
+    settings = f'''metadata_dir = "{tmp_path}/meta"
+        data_dir = "{tmp_path}/data"
+        replication_factor = 1
+        rpc_bind_addr = "127.0.0.1:{rpc}"
+        rpc_public_addr = "127.0.0.1:{rpc}"
+        rpc_secret = "{os.urandom(32).hex()}"
+        s3_api = {{ s3_region = "garage", api_bind_addr = "127.0.0.1:{port}" }}'''
+    (tmp_path / "garage.toml").write_text(settings)
+    program = ["garage", "--config", tmp_path / "garage.toml"]
+
+    def garage(*command):
+        return subprocess.run([*program, *command], capture_output=True, text=True, timeout=60, check=True).stdout
+
+    with ExitStack() as stack:
+        log = stack.enter_context((tmp_path / "garage.log").open("w"))
+        stack.callback(stack.enter_context(subprocess.Popen([*program, "server"], stderr=log)).kill)
+        wait_until("Garage has started", lambda: "S3 API server listening" in (tmp_path / "garage.log").read_text())
+        access_key, secret_key = f"GK{os.urandom(12).hex()}", os.urandom(32).hex()
+        garage("layout", "assign", "--zone", "a", "--capacity", "1G", garage("node", "id", "--quiet")[:16])
+        garage("layout", "apply", "--version", "1")
+        garage("key", "import", "--yes", access_key, secret_key)
+        garage("key", "allow", "--create-bucket", access_key)
+        source = replace(move.source, url=f"http://127.0.0.1:{port}", access_key=access_key, secret_key=secret_key, region="garage")
+        move = Move(source, move.server)
+        bucket = {"Bucket": "of-garage"}
+        move.old.create_bucket(**bucket)
+        move.old.put_object(**bucket, Key="옹기 100%+&.txt", Body=b"jar", ContentType="text/x-jar", Metadata={"potter": "ann"})
+        move.old.upload_fileobj(io.BytesIO(payload(11 * MIB)), "of-garage", "parts", Config=IN_PARTS)
+        move.old.put_bucket_cors(**bucket, CORSConfiguration={"CORSRules": [{"AllowedMethods": ["GET"], "AllowedOrigins": ["*"]}]})
+        move.old.put_bucket_website(**bucket, WebsiteConfiguration={"IndexDocument": {"Suffix": "index.html"}})
+        rule = {"ID": "old", "Status": "Enabled", "Filter": {"Prefix": "logs/"}, "Expiration": {"Days": 30}}
+        move.old.put_bucket_lifecycle_configuration(**bucket, LifecycleConfiguration={"Rules": [rule]})
+        assert move.run("--from-region", "garage")["copied"] == 2
+        assert move.run("--from-region", "garage", "--check", "--delete", "--with-lifecycle")["unchanged"] == 2
+        for key, body in [("옹기 100%+&.txt", b"jar"), ("parts", payload(11 * MIB))]:
+            old, new = move.old.head_object(**bucket, Key=key), move.new.get_object(**bucket, Key=key)
+            kept = ["ETag", "LastModified", "Metadata"]
+            assert [new["Body"].read(), *map(new.get, kept)] == [body, *map(old.get, kept)]
+    assert move.new.get_bucket_cors(**bucket)["CORSRules"][0]["AllowedOrigins"] == ["*"]
+    assert move.new.get_bucket_website(**bucket)["IndexDocument"] == {"Suffix": "index.html"}
+    assert move.new.get_bucket_lifecycle_configuration(**bucket)["Rules"] == [rule]

@@ -99,6 +99,8 @@ pub fn kept(key: &SystemKey) -> Kept {
         | SystemKey::UserName { .. }
         | SystemKey::Password(_)
         | SystemKey::IamUser { .. }
+        | SystemKey::MirroredUser { .. }
+        | SystemKey::UserHome(_)
         | SystemKey::Person(_)
         | SystemKey::Subject { .. } => Kept::Always,
         SystemKey::AccessKey { .. }
@@ -124,8 +126,6 @@ pub fn kept(key: &SystemKey) -> Kept {
         | SystemKey::RegionToken(_)
         | SystemKey::Accounts
         | SystemKey::RegionAccounts { .. }
-        | SystemKey::MirroredUser { .. }
-        | SystemKey::UserHome(_)
         | SystemKey::Levels
         | SystemKey::Volume(_)
         | SystemKey::Restore => Kept::Never,
@@ -152,7 +152,7 @@ pub fn restored_blob(view: &dyn MetadataView, blob: BlobId) -> Result<Option<Blo
     let mut to = key(blob.moved_to(VolumeId::MAX));
     to.push(0);
     // Between the two are only the blobs of the same millisecond.
-    let (range, mut found) = (KeyRange { from: key(blob.lasting()), to }, None);
+    let (range, mut found) = (KeyRange { from: key(blob.moved_to(VolumeId(1))), to }, None);
     view.scan(range.bounds(), &mut |key, _| {
         if let Ok(Key::Owner(_, OwnerTableKey::Reference(Referent::Blob(named)))) = key::parse(key)
             && named.lasting() == blob.lasting()
@@ -166,7 +166,7 @@ pub fn restored_blob(view: &dyn MetadataView, blob: BlobId) -> Result<Option<Blo
 }
 
 /// Gives the rows the IDs that their blobs have in this cluster. Returns the clock of the latest version among them. A
-/// blob that was not restored keeps its ID, so the counts stay exact, and only reading it fails.
+/// blob that was not restored goes to volume 0, which never exists: the counts stay exact, and only reading it fails.
 pub fn translate(view: &dyn MetadataView, owner: OwnerKey, rows: &mut [StoredRow], level: Level) -> Result<u64> {
     let mut clock = 0;
     for row in rows {
@@ -174,7 +174,7 @@ pub fn translate(view: &dyn MetadataView, owner: OwnerKey, rows: &mut [StoredRow
             return Err(Error::new(ErrorKind::Conflict, "the records are not those of this user"));
         }
         if let Key::Owner(_, OwnerTableKey::Reference(Referent::Blob(blob))) = key::parse(&row.key)?
-            && let Some(restored) = restored_blob(view, blob)?
+            && let Some(restored) = id_here(view, blob)?
         {
             row.key = OwnerSpace(owner).reference(&Referent::Blob(restored)).into();
         }
@@ -183,13 +183,18 @@ pub fn translate(view: &dyn MetadataView, owner: OwnerKey, rows: &mut [StoredRow
             clock = clock.max(version.version.clock());
         }
         if let Some((Content::Blob { blob, .. }, _)) = naming.content()
-            && let Some(restored) = restored_blob(view, *blob)?
+            && let Some(restored) = id_here(view, *blob)?
         {
             *blob = restored;
             row.value = naming.to_bytes_at(level);
         }
     }
     Ok(clock)
+}
+
+/// `None`: it keeps its ID, as inline payloads do.
+fn id_here(view: &dyn MetadataView, blob: BlobId) -> Result<Option<BlobId>> {
+    Ok(restored_blob(view, blob)?.or_else(|| blob.volume().map(|_| blob.lasting())))
 }
 
 /// Returns the records that the system group must have about the buckets of a user.

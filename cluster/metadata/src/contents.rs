@@ -67,6 +67,7 @@ impl Naming {
             | TreeKey::Unsettled { .. }
             | TreeKey::Comparison { .. }
             | TreeKey::RegionMark { .. }
+            | TreeKey::Dav(_)
             | TreeKey::Member { .. } => None,
         })
     }

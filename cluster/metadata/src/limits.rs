@@ -48,6 +48,11 @@ pub const ZONE_CHARACTERS: usize = ZONE_CHARS_MAX;
 pub const RELEASE_CHARACTERS: usize = 64;
 pub const NOTIFICATION_TARGET_NAME_BYTES: usize = 64;
 
+/// All WebDAV properties of an entry together.
+pub const DAV_PROPERTIES_BYTES: usize = 8 << 10;
+/// In one drive.
+pub const DAV_LOCKS: usize = 200;
+
 pub const BUCKET_NAME_BYTES: usize = 63;
 /// Names of regions of Amazon S3 are a quarter as long.
 pub const LOCATION_BYTES: usize = 128;
@@ -321,6 +326,9 @@ static TABLE: &[Row] = &[
     row("the position to continue at", 4096, &["ClearBucket.from"]),
     // One hash for each 4 MiB of the piece.
     row("the hashes of the piece", 1 << 20, &["AppendSession.state"]),
+    row("the property", DAV_PROPERTIES_BYTES, &["DavProperty.namespace", "DavProperty.name", "DavProperty.content"]),
+    row("the path", ENTRY_PATH_BYTES, &["DavLock.path"]),
+    row("the owner of the lock", 1024, &["DavLock.owner"]),
     row("the record of the backup", 64 << 20, &["StoredRow.key", "StoredRow.value", "InlinePayload.payload"]),
 ];
 

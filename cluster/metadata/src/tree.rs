@@ -3,6 +3,7 @@
 
 pub(crate) mod apply;
 pub mod command;
+pub mod dav;
 pub mod query;
 pub mod twins;
 

@@ -78,3 +78,51 @@ fn bytes_now(view: &dyn MetadataView, owner: OwnerKey) -> Result<Vec<(String, Bu
     let buckets = query::buckets(view, owner, "", None, usize::MAX)?.into_iter();
     buckets.map(|bucket| Ok((bucket.name, bucket.id, query::counters(view, owner, bucket.id)?.bytes))).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::id::BlobId;
+    use crate::object::command::{NewContent, PutObject};
+    use crate::outcome::Outcome;
+    use crate::owner_change::OwnerChange;
+    use crate::test_group::{TestGroup, owner};
+    use crate::testing::put_object;
+
+    const FIRST_DAY: u64 = 20_000;
+
+    /// Adds bytes to a bucket, which is made if it is new.
+    fn store(group: &mut TestGroup, day: u64, name: &str, bytes: usize) {
+        group.time_ms = (FIRST_DAY + day) * DAY_MS + group.time_ms % DAY_MS;
+        let created = group.commit(OwnerChange::CreateBucket { name: name.into(), location: String::new() });
+        let Outcome::BucketCreated { bucket } = created else { panic!("{created:?}") };
+        let content = NewContent::inline(BlobId::new(owner(), group.time_ms, 1), Bytes::from(vec![0; bytes]));
+        let put = PutObject { content, ..put_object(bucket, &group.time_ms.to_string()) };
+        assert!(matches!(group.commit(OwnerChange::PutObject(put)), Outcome::ObjectWritten(_)));
+    }
+
+    fn seen(group: &TestGroup, day: u64, days: u64) -> (u64, Vec<u64>, Vec<u64>) {
+        let history = history(&group.records, owner(), (FIRST_DAY + day) * DAY_MS, days).unwrap();
+        (history.first_day - FIRST_DAY, history.bytes, history.buckets[0].1.clone())
+    }
+
+    #[test]
+    fn days_without_a_change_have_the_bytes_of_the_day_before() {
+        let mut group = TestGroup::new();
+        store(&mut group, 0, "before-the-upgrade", 7);
+        assert_eq!(seen(&group, 1, DAYS), (1, vec![7], vec![7]));
+        group.level = Level(2);
+        for (day, name, bytes) in
+            [(2, "before-the-upgrade", 1), (2, "other", 10), (5, "other", 100), (4, "other", 1000)]
+        {
+            store(&mut group, day, name, bytes);
+        }
+        assert_eq!(seen(&group, 6, DAYS), (1, vec![7, 18, 18, 18, 1118, 1118], vec![7, 8, 8, 8, 8, 8]));
+        assert_eq!(seen(&group, 6, 3), (4, vec![18, 1118, 1118], vec![8; 3]));
+        (6..200).for_each(|day| store(&mut group, day, "other", 1));
+        let (first_day, bytes, _) = seen(&group, 199, DAYS);
+        assert_eq!((first_day, bytes), (110, (1223..1313).collect::<Vec<u64>>()));
+    }
+}

@@ -71,6 +71,9 @@ pub(super) fn read(
         Content::Empty => failed(ErrorKind::Corrupt, format!("the content is empty, but should have {bytes} bytes")),
         Content::Parts { .. } => failed(ErrorKind::Internal, "read each part through the manifest".into()),
         Content::Inline { blob } => Box::pin(stream::once(read_inline(replicas.clone(), *blob, bytes, range))),
+        Content::Blob { blob, .. } if *blob == blob.lasting() => {
+            failed(ErrorKind::Corrupt, format!("{blob:?} was lost or damaged in the backup that was restored"))
+        }
         Content::Blob { chunk_bytes: 0, .. } => failed(ErrorKind::Corrupt, "a blob with chunks of 0 bytes".into()),
         Content::Blob { blob, chunk_bytes } => {
             let read = BlobRead {

@@ -13,6 +13,9 @@ pub const PACK_HEAD_BYTES: usize = 40;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupSource {
     pub cluster: String,
+    pub founded_ms: u64,
+    /// The backup that is being restored.
+    pub restoring_ms: Option<u64>,
     pub release: String,
     pub level: u8,
     pub master_key_check: String,

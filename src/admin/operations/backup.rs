@@ -64,7 +64,10 @@ async fn read(body: Body) -> Result<Bytes> {
 }
 
 pub async fn source(State(api): State<AdminApi>) -> Result<Json<BackupSource>> {
+    let (founded_ms, restoring_ms) = api.services.backups.state().await?;
     Ok(Json(BackupSource {
+        founded_ms,
+        restoring_ms,
         cluster: api.services.identity.cluster_name().await?,
         release: env!("CARGO_PKG_VERSION").into(),
         level: api.services.backups.level().await?.0,

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use bytes::{Buf, Bytes, BytesMut};
+use clap::Args;
 use futures::{StreamExt, TryStreamExt, stream};
 use http::Method;
 use http_body_util::BodyExt;
@@ -25,6 +26,19 @@ use crate::observability::recent::unix_ms;
 const PASSES_MAX: usize = 8;
 const SILENCE_MAX: Duration = Duration::from_secs(120);
 
+#[derive(Clone, Copy, Debug, Args)]
+pub struct Options {
+    /// Afterwards, delete all backups there but so many of the latest
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
+    keep: Option<u32>,
+    /// Copy everything again, which replaces damaged files
+    #[arg(long)]
+    full: bool,
+    /// Go on with the backups of the cluster that this one was restored from; needed once
+    #[arg(long)]
+    take_over: bool,
+}
+
 /// The packs of one user that are in the place.
 #[derive(Default)]
 struct Stored {
@@ -37,14 +51,14 @@ struct Stored {
 
 impl Job<'_> {
     /// Returns the name of the backup.
-    pub async fn create(&self, keep: Option<u32>, is_full: bool) -> Result<String> {
+    pub async fn create(&self, options: Options) -> Result<String> {
         let source: BackupSource = self.admin.get("/backup").await?;
         ensure!(source.level <= LEVEL.0, "the cluster runs release {}: make its backups with that", source.release);
         let work = async {
-            let snapshot = self.snapshot(source, is_full).await?;
+            let snapshot = self.snapshot(source, options).await?;
             self.repository.put_snapshot(&snapshot).await?;
             // An older backup may be the only one with what is lost now.
-            if let Some(keep) = keep.filter(|_| snapshot.users.iter().all(|user| user.lost.is_empty())) {
+            if let Some(keep) = options.keep.filter(|_| snapshot.users.iter().all(|user| user.lost.is_empty())) {
                 let deleted = self.repository.keep(keep as usize).await;
                 self.report.counts.lock().deleted_backups =
                     deleted.context("the backup is made, but older ones stay")?;
@@ -54,8 +68,9 @@ impl Job<'_> {
         self.repository.locked(work).await
     }
 
-    async fn snapshot(&self, source: BackupSource, is_full: bool) -> Result<Snapshot> {
-        let BackupSource { cluster, release, level, master_key_check } = source;
+    async fn snapshot(&self, source: BackupSource, options: Options) -> Result<Snapshot> {
+        let (BackupSource { cluster, founded_ms, release, level, master_key_check, .. }, is_full) =
+            (source, options.full);
         let (mut time_ms, mut before) = (unix_ms(SystemTime::now()), HashMap::new());
         match self.repository.names().await?.last() {
             None => {
@@ -67,6 +82,11 @@ impl Job<'_> {
                     let last = last?;
                     let is_same = last.master_key_check == master_key_check;
                     ensure!(is_same, "this place has backups of another cluster, or master key: use a new place");
+                    // Otherwise a new, empty cluster would push out the backups that it is to be restored from.
+                    ensure!(
+                        last.founded_ms == founded_ms || options.take_over,
+                        "this place has backups of another cluster: if this one was restored from them, add --take-over once"
+                    );
                     // The latest is the last by name, whatever the clock says.
                     time_ms = time_ms.max(last.time_ms + 1);
                     let whole = last.users.into_iter().filter(|user| user.lost.is_empty() && !is_full);
@@ -74,16 +94,35 @@ impl Job<'_> {
                 }
             },
         }
-        let mut users = Vec::new();
-        for user in self.admin.get::<Users>("/users").await?.users {
-            let packs = before.remove(&user.id).into_iter().flatten().collect();
-            let stored = Stored { packs, is_full, ..Stored::default() };
-            users.push(self.user(user.id, &user.name, stored).await.with_context(|| format!("user {}", user.name))?);
+        for _ in 0..PASSES_MAX {
+            let mut users = Vec::new();
+            for user in self.admin.get::<Users>("/users").await?.users {
+                let packs = before.remove(&user.id).into_iter().flatten().collect();
+                let stored = Stored { packs, is_full, ..Stored::default() };
+                users
+                    .push(self.user(user.id, &user.name, stored).await.with_context(|| format!("user {}", user.name))?);
+            }
+            let accounts = self.packs("", &Mutex::new(Stored { is_full, ..Stored::default() })).await?;
+            let left: HashSet<u64> =
+                self.admin.get::<Users>("/users").await?.users.iter().map(|user| user.id).collect();
+            // The files of a user who was deleted meanwhile may have gone to one who was read before.
+            if users.iter().all(|user| left.contains(&user.id)) {
+                let format = FORMAT;
+                return Ok(Snapshot {
+                    format,
+                    time_ms,
+                    cluster,
+                    founded_ms,
+                    release,
+                    level,
+                    master_key_check,
+                    accounts,
+                    users,
+                });
+            }
+            before.extend(users.into_iter().filter(|user| user.lost.is_empty()).map(|user| (user.id, user.packs)));
         }
-        let accounts = self.packs("", &Mutex::new(Stored { is_full, ..Stored::default() })).await?;
-        let left: HashSet<u64> = self.admin.get::<Users>("/users").await?.users.iter().map(|user| user.id).collect();
-        users.retain(|user| left.contains(&user.id));
-        Ok(Snapshot { format: FORMAT, time_ms, cluster, release, level, master_key_check, accounts, users })
+        Err(anyhow::anyhow!("users were deleted during each of {PASSES_MAX} attempts: try again later"))
     }
 
     async fn user(&self, id: u64, name: &str, stored: Stored) -> Result<UserPacks> {

@@ -39,6 +39,7 @@ pub struct Snapshot {
     pub format: u32,
     pub time_ms: u64,
     pub cluster: String,
+    pub founded_ms: u64,
     pub release: String,
     pub level: u8,
     pub master_key_check: String,
@@ -57,11 +58,15 @@ pub struct UserPacks {
 }
 
 impl Snapshot {
-    /// Like `2026-12-24T03-00-00.123Z`, so that names are in the order of time.
     pub fn name(&self) -> String {
-        let time = output::time(self.time_ms).replace(' ', "T").replace(':', "-");
-        format!("{}.{:03}Z", time.trim_end_matches('Z'), self.time_ms % 1000)
+        name_of(self.time_ms)
     }
+}
+
+/// Like `2026-12-24T03-00-00.123Z`, so that names are in the order of time.
+pub fn name_of(time_ms: u64) -> String {
+    let time = output::time(time_ms).replace(' ', "T").replace(':', "-");
+    format!("{}.{:03}Z", time.trim_end_matches('Z'), time_ms % 1000)
 }
 
 #[derive(Debug, thiserror::Error)]

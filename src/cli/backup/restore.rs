@@ -5,6 +5,7 @@ use std::collections::HashSet;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use clap::Args;
 use futures::channel::mpsc;
 use futures::{SinkExt, StreamExt, TryStreamExt, stream};
 use http::Method;
@@ -13,15 +14,19 @@ use hyper::body::Frame;
 use onggi_cluster::backup::NamedBlob;
 
 use crate::admin::message::backup::{BackupSource, RestoreBegun, blob_text};
-use crate::cli::backup::repository::{Damaged, Snapshot, UserPacks, blob_name, describe, pieces};
+use crate::cli::backup::repository::{Damaged, Snapshot, UserPacks, blob_name, describe, name_of, pieces};
 use crate::cli::backup::{JOBS, Job};
 use crate::cli::store::repeated;
 use crate::services::BoxError;
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug, Args)]
 pub struct Options {
-    pub without_master_key: bool,
-    pub skip_damaged: bool,
+    /// The master key is lost: restore without access keys, and with encrypted objects unreadable
+    #[arg(long)]
+    without_master_key: bool,
+    /// Go on if bytes of objects are damaged in the backup; these objects cannot be read then
+    #[arg(long)]
+    skip_damaged: bool,
 }
 
 impl Job<'_> {
@@ -33,6 +38,21 @@ impl Job<'_> {
             "this cluster has another master key than the backup: found a new one with the old key in ONGGI_MASTER_KEY. If \
              the key is lost, --without-master-key restores all but access keys and encrypted objects"
         );
+        match here.restoring_ms {
+            // Once it has begun, no other backup can be restored here.
+            None => {
+                let packs = snapshot.users.iter().flat_map(|user| &user.packs).chain(&snapshot.accounts);
+                let verify = async |pack: &String| self.repository.pack_files(pack).await.map(drop);
+                stream::iter(packs).map(Ok).try_for_each_concurrent(JOBS, &verify).await?;
+            }
+            Some(begun) => {
+                let name = name_of(begun);
+                ensure!(
+                    begun == snapshot.time_ms,
+                    "another backup is half restored: go on with --at {name}, or found a new cluster"
+                );
+            }
+        }
         let base = format!("/restores/{}", snapshot.time_ms);
         let begun: RestoreBegun = serde_json::from_slice(&self.call(Method::PUT, &base, Bytes::new()).await?)?;
         for user in snapshot.users.iter().filter(|_| !begun.has_accounts) {
@@ -44,6 +64,9 @@ impl Job<'_> {
         }
         self.put_packs(&format!("{base}/packs?without_master_key={lacks_key}"), &snapshot.accounts, 1).await?;
         for user in &snapshot.users {
+            if begun.has_accounts && !user.lost.is_empty() {
+                self.report.problem(format!("{}: {} bodies were lost before the backup", user.name, user.lost.len()));
+            }
             let taken = self.call(Method::POST, &format!("{base}/buckets?user={}", user.id), Bytes::new()).await?;
             for bucket in serde_json::from_slice::<Vec<String>>(&taken)? {
                 let why = "its name went to another user while the backup was made";

@@ -30,7 +30,7 @@ impl RedirectUri {
 
     /// The URI as a source in a Content-Security-Policy: browsers also check the target of a redirect after a form.
     pub fn csp_source(&self) -> String {
-        let (scheme, rest) = self.0.split_once(':').unwrap_or((&self.0, ""));
+        let Some((scheme, rest)) = self.0.split_once(':') else { return "'self'".to_owned() };
         let authority = rest.strip_prefix("//").map(|rest| rest.split(['/', '?']).next().unwrap_or(""));
         match authority {
             // CSP has no syntax for IPv6 addresses.

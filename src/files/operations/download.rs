@@ -12,7 +12,8 @@ use http::header::{
     CONTENT_TYPE, ETAG, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, LAST_MODIFIED, RANGE, X_CONTENT_TYPE_OPTIONS,
 };
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
-use onggi_cluster::id::VersionId;
+use onggi_cluster::id::{EntryId, VersionId};
+use onggi_cluster::metadata::tree::RevisionRecord;
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
@@ -212,8 +213,11 @@ pub fn insert(headers: &mut HeaderMap, name: HeaderName, value: String) {
 /// Identifies the entry, its revision and its contents. Every tree numbers entries and revisions from the start, and
 /// the next user of a browser has another tree.
 fn etag(file: &StoredFile) -> String {
-    let StoredFile { entry, revision, .. } = file;
-    format!("\"{}-{}\"", VersionId::of_revision(revision.rev, entry.record.id), bare(&revision.etag))
+    etag_of(file.entry.record.id, &file.revision)
+}
+
+pub fn etag_of(entry: EntryId, revision: &RevisionRecord) -> String {
+    format!("\"{}-{}\"", VersionId::of_revision(revision.rev, entry), bare(&revision.etag))
 }
 
 /// RFC 9110 §13.2.2: if there is a condition on the tag, the date is ignored. The date must match exactly: a file that

@@ -115,7 +115,7 @@ fn last(open: &mut [Element]) -> Result<&mut Element> {
 
 /// Resolves numeric references and the five predefined entities of XML 1.0 §4.6. Others would require a document type
 /// declaration.
-fn resolve(reference: &BytesRef<'_>) -> Result<char> {
+pub fn resolve(reference: &BytesRef<'_>) -> Result<char> {
     if let Some(character) = reference.resolve_char_ref().map_err(|_| malformed())? {
         return Ok(character);
     }

@@ -16,6 +16,7 @@ use onggi_cluster::metadata::tree::SessionKind;
 use onggi_cluster::metadata::tree::command::{AppendSession, TreeChange};
 use onggi_cluster::metadata::upload::{self, ManifestRecord, NewPart};
 
+use crate::observability::access;
 use crate::services::body::RunningHash;
 use crate::services::drive::DriveService;
 use crate::services::drive::actor::Actor;
@@ -43,7 +44,7 @@ impl DriveService {
     ) -> Result<Session> {
         let (service, actor) = (self.clone(), actor.clone());
         let run = async move { service.copy_and_finish(&actor, partials, details, target).await };
-        tokio::spawn(run).await.map_err(|_panic| Error::Hashing)?
+        tokio::spawn(access::still_noting(run)).await.map_err(|_panic| Error::Hashing)?
     }
 
     async fn copy_and_finish(

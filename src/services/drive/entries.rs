@@ -6,10 +6,13 @@ use onggi_cluster::metadata::bucket;
 use onggi_cluster::metadata::key::TreeSpace;
 use onggi_cluster::metadata::outcome::{EntryChanged, Outcome, Refusal};
 use onggi_cluster::metadata::tree::command::{At, AutoRename, TreeChange};
+use onggi_cluster::metadata::tree::dav::{self, DavRecord};
 use onggi_cluster::metadata::tree::query::{Found, OriginalsPage, Whereabouts};
 use onggi_cluster::metadata::tree::{self, EntryRecord, Totals, TrashRecord, TreePath};
 use onggi_cluster::metadata::view::MetadataView;
+use onggi_storage_engine::format::Level;
 
+use crate::observability::access;
 use crate::services::drive::DriveService;
 use crate::services::drive::actor::{Actor, Renaming};
 use crate::services::drive::rewind::BRAKE;
@@ -160,6 +163,21 @@ impl DriveService {
         }
     }
 
+    /// Returns what WebDAV clients have stored with an entry.
+    pub async fn dav(&self, actor: &Actor, entry: EntryId) -> Result<DavRecord> {
+        self.read(actor, move |view, tree| dav::dav(view, tree, entry)).await
+    }
+
+    /// Stores a record that `dav` returned and the caller changed. Returns `false` if somebody else was faster.
+    pub async fn set_dav(&self, actor: &Actor, entry: EntryId, read: DavRecord) -> Result<bool> {
+        self.metadata.require_level(Level(2)).await?;
+        let next = DavRecord { step: read.step + 1, ..read };
+        match self.change(actor, TreeChange::SetDav { entry, next }).await {
+            Err(Error::Refused(Refusal::PreconditionFailed)) => Ok(false),
+            changed => changed.map(|_| true),
+        }
+    }
+
     pub async fn usage(&self, actor: &Actor) -> Result<Usage> {
         let owner = actor.principal.owner_key();
         let (root, trash, total, bucket) = self
@@ -209,7 +227,7 @@ impl DriveService {
     ) -> Result<Entry> {
         let (service, actor) = (self.clone(), actor.clone());
         let run = async move { service.copy_in_steps(&actor, from, to, rename).await };
-        tokio::spawn(run).await.map_err(|panic| {
+        tokio::spawn(access::still_noting(run)).await.map_err(|panic| {
             onggi_cluster::Error::caused_by(onggi_cluster::ErrorKind::Internal, "copy a folder", panic)
         })?
     }

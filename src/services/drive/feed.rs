@@ -7,11 +7,14 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt;
+use futures::stream::{self, BoxStream};
 use onggi_cluster::Result as ClusterResult;
 use onggi_cluster::id::{BucketId, EntryId, OwnerKey, UserId};
 use onggi_cluster::metadata::key::TreeSpace;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::command::At;
+use onggi_cluster::metadata::tree::dav::{self, DavRecord};
 use onggi_cluster::metadata::tree::query::{ChangesAfter, TreeEvent, Walk, Whereabouts};
 use onggi_cluster::metadata::tree::{self, TrashRecord};
 use onggi_cluster::metadata::view::MetadataView;
@@ -26,6 +29,10 @@ use crate::services::error::{Error, Result};
 
 /// How often a waiting request checks for changes through other nodes. Changes through this node wake it at once.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+const CHILDREN_PAGE: usize = 500;
+
+pub type ChildrenPages = BoxStream<'static, Result<Vec<(Entry, DavRecord)>>>;
 
 /// Position of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,6 +72,41 @@ impl DriveService {
         let Stage::Changes { seq, .. } = begin.stage else { return Err(Error::Vanished) };
         let stage = Stage::Listing { seq, after: String::new() };
         self.go_on(actor, Position { stage, ..begin }, limit).await
+    }
+
+    /// Returns a folder of the actor's own drive and the pages of what is directly in it, all of one state. Unlike `list`,
+    /// this leaves out nothing that changes meanwhile. The records of WebDAV are empty unless `with_dav` is set.
+    pub async fn children(&self, actor: &Actor, folder: EntryId, with_dav: bool) -> Result<(Entry, ChildrenPages)> {
+        let tree = self.read(actor, |_, tree| Ok(tree)).await?;
+        let moment = self.metadata.hold(actor.principal.owner_key()).await?;
+        let found = moment.read(move |view| tree::query::find(view, tree, &At::Entry(folder))).await?;
+        let top = Entry::from(found.ok_or(Error::Refused(Refusal::NoSuchEntry))?);
+        let path = top.path.trim_end_matches('/').to_owned();
+        let read = move |view: &dyn MetadataView, after| {
+            let walk = Walk {
+                folder,
+                prefix: String::new(),
+                recursive: false,
+                after,
+                unchanged_since: None,
+                limit: CHILDREN_PAGE,
+            };
+            let (page, mut entries) = (tree::query::walk(view, tree, &walk)?, Vec::new());
+            for walked in page.entries {
+                let stored = if with_dav { dav::dav(view, tree, walked.record.id)? } else { DavRecord::default() };
+                entries.push((Entry { path: format!("{path}/{}", walked.path), record: walked.record }, stored));
+            }
+            Ok((entries, page.next))
+        };
+        let pages = stream::try_unfold((moment, Some(None)), move |(moment, next)| {
+            let read = read.clone();
+            async move {
+                let Some(after) = next else { return Ok(None) };
+                let (entries, next) = moment.read(move |view| read(view, after)).await?;
+                Ok::<_, Error>(Some((entries, (moment, next.map(Some)))))
+            }
+        });
+        Ok((top, pages.boxed()))
     }
 
     /// Returns the position after everything that is in the folder.

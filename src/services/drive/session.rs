@@ -23,6 +23,7 @@ use super::actor::Actor;
 use super::content_hash::{BLOCK_BYTES, ContentDigests, ContentHash, PieceDigests, PieceHash};
 use super::new_file::{FileClaims, FileTarget, check_media_type};
 use super::session_details::{SessionDetails, SharedPlace};
+use crate::observability::access;
 use crate::services::body::BodyHash;
 use crate::services::error::{BoxError, Error, Result};
 use crate::services::fresh;
@@ -89,9 +90,13 @@ pub struct Appended {
 
 impl DriveService {
     pub async fn create_session(&self, actor: &Actor, new: NewSession) -> Result<UploadId> {
+        self.create_session_as(actor, fresh::upload_id(), new).await
+    }
+
+    /// For protocols in which the client names the session. One that exists stays as it is.
+    pub async fn create_session_as(&self, actor: &Actor, session: UploadId, new: NewSession) -> Result<UploadId> {
         check_media_type(new.details.media_type.as_deref())?;
         self.data.check_room(actor.principal.owner_key())?;
-        let session = fresh::upload_id();
         let details = SessionDetails { begun_in: actor.member.as_ref().map(SharedPlace::of), ..new.details };
         let create = CreateSession {
             session,
@@ -142,7 +147,7 @@ impl DriveService {
                 SessionKind::Concurrent => service.append_anywhere(&actor, record, piece).await,
             }
         };
-        tokio::spawn(run).await.map_err(|_panic| Error::Hashing)?
+        tokio::spawn(access::still_noting(run)).await.map_err(|_panic| Error::Hashing)?
     }
 
     /// Closes a session, so that it accepts no more data.

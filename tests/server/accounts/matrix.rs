@@ -16,6 +16,8 @@ fn routes() -> Vec<(Method, &'static str, Option<Value>)> {
         (Method::POST, "/account/access_keys", Some(json!({"name": "x"}))),
         (Method::DELETE, "/account/access_keys/{key}", None),
         (Method::GET, "/account/buckets", None),
+        (Method::GET, "/account/usage", None),
+        (Method::POST, "/account/iam", None),
         (Method::POST, "/account/buckets", Some(json!({"name": "new-bucket"}))),
         (Method::DELETE, "/account/buckets/{bucket}?with_objects=true", None),
         (Method::GET, "/account/buckets/{bucket}/settings/versioning", None),

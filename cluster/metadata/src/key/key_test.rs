@@ -91,6 +91,7 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         (tree.link(LinkId([8; 16])), of_tree(TreeKey::Link(LinkId([8; 16])))),
         (tree.member(EntryId(300), UserId(9)), of_tree(TreeKey::Member { folder: EntryId(300), user: UserId(9) })),
         (tree.stood(entry, 300), of_tree(TreeKey::Stood { entry, seq: 300 })),
+        (tree.dav(entry), of_tree(TreeKey::Dav(entry))),
         (tree.brake(), of_tree(TreeKey::Brake)),
         (tree.moment(300), of_tree(TreeKey::Moment { span: 300 })),
         (tree.copy(entry), of_tree(TreeKey::Copy(entry))),

@@ -240,6 +240,8 @@ keys! {
 
         /// A user who has access to a folder.
         0x5E member = Member { folder: EntryId, user: UserId }, members_of(folder: EntryId);
+        /// `DavRecord`
+        0x5F dav = Dav(EntryId);
     }
 
     /// Records of the system group.

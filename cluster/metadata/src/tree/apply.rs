@@ -11,6 +11,7 @@ use crate::id::{BucketId, EntryId, OwnerKey};
 use crate::outcome::{Outcome, Refusal};
 use crate::tree::apply::draft::TreeDraft;
 use crate::tree::command::{Below, TreeChange};
+use crate::tree::dav;
 use crate::tree::{Author, twins};
 
 mod below;
@@ -116,5 +117,6 @@ fn decide(tree: &mut TreeDraft<'_, '_>, change: &TreeChange) -> Decision<Outcome
         TreeChange::DeclareSession { session, bytes } => session::declare(tree, *session, *bytes),
         TreeChange::SetMember { folder, user, role } => member::set(tree, *folder, *user, *role),
         TreeChange::RemoveMember { folder, user } => member::remove(tree, *folder, *user),
+        TreeChange::SetDav { entry, next } => dav::set(tree, *entry, next),
     }
 }

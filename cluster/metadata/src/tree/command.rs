@@ -6,6 +6,7 @@ use crate::field::Field;
 use crate::id::{EntryId, LinkId, UploadId, UserId};
 use crate::object::command::{NewContent, WriteCondition};
 use crate::object::{Checksum, ChecksumType, ETag, ObjectHeaders, Pairs};
+use crate::tree::dav::DavRecord;
 use crate::tree::twins::{ComparisonRecord, OtherDriveId, SideEntry, TwinRecord, UnsettledRecord};
 use crate::tree::{EntryName, LinkRecord, MemberRole, SessionKind, TreePath};
 use crate::upload::{NewPart, PartReference};
@@ -100,6 +101,8 @@ pub enum TreeChange {
     SetMember { folder: EntryId, user: UserId, role: MemberRole },
     #[tag(42)]
     RemoveMember { folder: EntryId, user: UserId },
+    #[tag(43)]
+    SetDav { entry: EntryId, next: DavRecord },
 }
 
 /// Results of comparing this drive with the same one in another region (docs/internals/regions.md).

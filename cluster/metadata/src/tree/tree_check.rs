@@ -97,7 +97,11 @@ impl TreeRecords {
             | TreeKey::Comparison { .. }
             | TreeKey::RegionMark { .. } => {}
             TreeKey::Member { folder, .. } => drop(self.shared.insert(folder)),
-            TreeKey::SessionPart { .. } | TreeKey::Link(_) | TreeKey::Moment { .. } | TreeKey::Brake => {}
+            TreeKey::SessionPart { .. }
+            | TreeKey::Link(_)
+            | TreeKey::Moment { .. }
+            | TreeKey::Brake
+            | TreeKey::Dav(_) => {}
         }
     }
 

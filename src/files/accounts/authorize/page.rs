@@ -7,6 +7,7 @@ use axum::response::Response;
 use http::StatusCode;
 
 use crate::files::accounts::authorize::Ask;
+use crate::files::accounts::login_flow::RETURN_PATH;
 use crate::files::auth::AuthError;
 use crate::files::html::{Page, escaped};
 use crate::services::Secret;
@@ -28,8 +29,11 @@ a{color:LinkText}";
 pub fn sign_in(ask: &Ask, provider: Option<&str>, error: Option<&AuthError>) -> Response {
     let mut main =
         format!("<h1>Sign in to Onggi</h1><p><b>{}</b> asks for access to your files.", escaped(&ask.client));
-    if let Some(redirect) = &ask.redirect {
+    if let Some(redirect) = ask.redirect.as_ref().filter(|redirect| redirect.as_str() != RETURN_PATH) {
         let _ = write!(main, " After signing in, you return to {}.", escaped(redirect.as_str()));
+    }
+    if ask.redirect.as_ref().is_some_and(|redirect| redirect.as_str() == RETURN_PATH) {
+        main.push_str(" Go on only if you have just begun this in that app yourself.");
     }
     main.push_str("</p>");
     if let Some(error) = error {
@@ -74,6 +78,10 @@ pub fn code(client: &str, code: &Secret) -> Response {
         escaped(code.expose())
     );
     page(StatusCode::OK, "'none'", &main)
+}
+
+pub fn back_to_the_app() -> Response {
+    page(StatusCode::OK, "'none'", "<h1>Done</h1><p>Close this page, and go back to the app.</p>")
 }
 
 pub fn problem(problem: &str) -> Response {

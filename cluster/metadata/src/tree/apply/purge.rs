@@ -8,6 +8,7 @@ use crate::error::Result;
 use crate::id::EntryId;
 use crate::outcome::{Outcome, Refusal};
 use crate::tree::apply::draft::{TotalsChange, TreeDraft};
+use crate::tree::dav;
 use crate::tree::{EntryKind, EntryName, EntryRecord, Totals, query};
 
 /// Limit of rows that one command removes, whatever it asks for. A file counts with its revisions.
@@ -86,6 +87,7 @@ impl Removal {
             }
         };
         tree.bucket.draft.delete(tree.space.place(record.id));
+        dav::forget(tree, record.id)?;
         tree.forget_stood(record.id)?;
         self.removed = TotalsChange::coming(totals).added_to(self.removed)?;
         Ok(())

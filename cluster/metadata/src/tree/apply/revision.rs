@@ -8,6 +8,7 @@ use crate::object::{self};
 use crate::outcome::{Outcome, Refusal};
 use crate::tree::apply::draft::{Found, TotalsChange, TreeDraft, changed, unchanged};
 use crate::tree::command::At;
+use crate::tree::dav;
 use crate::tree::{EntryKind, EntryRecord, RevisionReason, RevisionRecord, query};
 
 /// Makes the old contents a new revision. No bytes are copied.
@@ -91,6 +92,7 @@ fn remove_file(tree: &mut TreeDraft<'_, '_>, found: Found) -> Decision<Outcome> 
     tree.leave(&found)?;
     tree.forget_change(&found.record)?;
     tree.bucket.draft.delete(tree.space.place(found.record.id));
+    dav::forget(tree, found.record.id)?;
     tree.forget_stood(found.record.id)?;
     tree.forget_settled_twins(found.record.id)?;
     tree.bucket.change.objects -= 1;

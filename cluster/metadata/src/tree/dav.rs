@@ -1,0 +1,66 @@
+//! What WebDAV clients store besides files: properties of entries, and locks.
+//! Does not own: what they mean (the WebDAV door), which writes a record only if it is as it was read.
+
+use crate::apply::Decision;
+use crate::error::Result;
+use crate::field::{Field, Record};
+use crate::id::EntryId;
+use crate::key::TreeSpace;
+use crate::outcome::{Outcome, Refusal};
+use crate::tree::apply::draft::TreeDraft;
+use crate::tree::command::At;
+use crate::view::{MetadataView, record};
+
+/// It goes when its entry is purged.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Field, Record)]
+#[record("WebDAV record")]
+pub struct DavRecord {
+    /// Rises with each change.
+    pub step: u64,
+    pub properties: Vec<DavProperty>,
+    /// Those of the whole tree, in the record of its root. They belong to paths, not to entries.
+    pub locks: Vec<DavLock>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Field)]
+pub struct DavProperty {
+    pub namespace: String,
+    pub name: String,
+    /// XML that needs no declarations from outside.
+    pub content: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Field)]
+pub struct DavLock {
+    pub token: [u8; 16],
+    pub path: String,
+    /// It includes everything below the path.
+    pub is_deep: bool,
+    pub is_shared: bool,
+    /// XML, like the content of a property.
+    pub owner: String,
+    pub expires_ms: u64,
+}
+
+pub fn dav(view: &dyn MetadataView, tree: TreeSpace, entry: EntryId) -> Result<DavRecord> {
+    Ok(record(view, &tree.dav(entry))?.unwrap_or_default())
+}
+
+/// Refused unless `next` has the step after the stored one.
+pub(crate) fn set(tree: &mut TreeDraft<'_, '_>, entry: EntryId, next: &DavRecord) -> Decision<Outcome> {
+    tree.find(&At::Entry(entry))?;
+    let standing = dav(tree.bucket.draft.view(), tree.space, entry)?;
+    if next.step != standing.step + 1 {
+        return Err(Refusal::PreconditionFailed.into());
+    }
+    tree.bucket.draft.put(tree.space.dav(entry), next);
+    Ok(Outcome::Done)
+}
+
+pub(crate) fn forget(tree: &mut TreeDraft<'_, '_>, entry: EntryId) -> Result<()> {
+    let key = tree.space.dav(entry);
+    if tree.bucket.draft.exists(&key)? {
+        tree.bucket.draft.delete(key);
+    }
+    Ok(())
+}

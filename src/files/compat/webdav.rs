@@ -1,0 +1,280 @@
+//! WebDAV (RFC 4918) on the drive, with the additions that Nextcloud's clients need (docs/files/clients.md).
+//! Owns: the addresses, who gets in, and the form of errors.
+//! Invariant: 404 means that the entry does not exist, and a listing is whole or breaks off: sync clients delete what
+//! they do not find.
+
+mod chunks;
+mod document;
+mod entries;
+mod locks;
+mod nextcloud;
+mod properties;
+mod upload;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{any, options};
+use http::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
+use http::request::Parts;
+use http::{HeaderValue, Method, StatusCode, Uri};
+use onggi_cluster::id::EntryId;
+use onggi_cluster::metadata::outcome::Refusal;
+use onggi_cluster::metadata::tree::TreePath;
+use onggi_cluster::metadata::tree::command::At;
+use onggi_cluster::metadata::tree::dav::DavRecord;
+use percent_encoding::percent_decode_str;
+
+use crate::files::auth::{self, AuthError, whole_seconds};
+use crate::files::error::{DriveError, Result};
+use crate::files::router::DriveApi;
+use crate::observability::access;
+use crate::s3::xml::writer::XmlWriter;
+use crate::services::Error;
+use crate::services::account_service::AccountError;
+use crate::services::drive::actor::Actor;
+use crate::services::drive::entries::Entry;
+use crate::services::drive::name::NameRule;
+use crate::services::drive::{DriveService, name};
+
+const METHODS: &str = "OPTIONS, GET, HEAD, PUT, DELETE, MKCOL, COPY, MOVE, PROPFIND, PROPPATCH, LOCK, UNLOCK";
+/// To store a record that others change at the same time.
+const ATTEMPTS_MAX: usize = 20;
+const XML: HeaderValue = HeaderValue::from_static("application/xml; charset=utf-8");
+
+pub fn router() -> Router<DriveApi> {
+    // Windows asks the root of the site first.
+    Router::new()
+        .route("/", options(async || abilities()))
+        .route("/remote.php/{*rest}", any(answer))
+        .merge(nextcloud::router())
+}
+
+/// Returns whether a path belongs here, for the access log and metrics.
+pub fn owns(path: &str) -> bool {
+    ["/remote.php/", "/ocs/", "/status.php"].iter().any(|prefix| path.starts_with(prefix))
+}
+
+/// What an address names.
+#[derive(Debug, PartialEq)]
+enum Place {
+    /// `base`: the address of the drive's root, without its last slash.
+    Entry { base: String, path: TreePath },
+    /// An upload in chunks, or one of its files.
+    Transfer { transfer: String, file: Option<String> },
+}
+
+/// A request of an authenticated user.
+struct Asked<'a> {
+    drive: &'a DriveService,
+    actor: Actor,
+    head: Parts,
+}
+
+async fn answer(State(api): State<DriveApi>, request: Request) -> Response {
+    let (head, body) = request.into_parts();
+    if head.method == Method::OPTIONS {
+        return abilities();
+    }
+    let answered = async {
+        let actor = actor(&api, &head).await?;
+        Asked { drive: api.drive(), actor, head }.run(body).await
+    };
+    Box::pin(answered).await.unwrap_or_else(failure)
+}
+
+fn abilities() -> Response {
+    ([("dav", "1, 2"), ("ms-author-via", "DAV"), ("allow", METHODS)]).into_response()
+}
+
+/// The cookie of the web page does not count: no page needs it here.
+async fn actor(api: &DriveApi, head: &Parts) -> Result<Actor> {
+    if !head.headers.contains_key(AUTHORIZATION) {
+        return Err(AuthError(AccountError::NoProof).into());
+    }
+    let caller = auth::authenticate(api.accounts(), head).await?;
+    Ok(Actor::new(caller.principal, caller.device))
+}
+
+/// Nextcloud's clients show the message to people.
+fn failure(error: DriveError) -> Response {
+    access::fails_with(error.code);
+    let is_unknown = error.status == StatusCode::UNAUTHORIZED;
+    let mut xml = XmlWriter::document();
+    xml.nest_with_attributes("d:error", r#" xmlns:d="DAV:" xmlns:s="http://sabredav.org/ns""#, |xml| {
+        if error.code == properties::FINITE_DEPTH {
+            xml.text("d:propfind-finite-depth", "");
+        }
+        xml.text(
+            "s:message",
+            if is_unknown { "use your user name and an app password, not your password" } else { &error.message },
+        );
+    });
+    let mut response = (error.status, [(CONTENT_TYPE, XML)], xml.finish()).into_response();
+    let headers = response.headers_mut();
+    headers.extend(error.retry_after.map(|wait| (RETRY_AFTER, whole_seconds(wait))));
+    if is_unknown {
+        headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"onggi\", charset=\"UTF-8\""));
+    } else if error.status == StatusCode::METHOD_NOT_ALLOWED {
+        headers.insert(ALLOW, HeaderValue::from_static(METHODS));
+    }
+    response
+}
+
+fn not_allowed(message: &str) -> DriveError {
+    DriveError::new(StatusCode::METHOD_NOT_ALLOWED, "not_allowed", message)
+}
+
+fn forbidden(message: &str) -> DriveError {
+    DriveError::new(StatusCode::FORBIDDEN, "denied", message)
+}
+
+fn precondition_failed(message: &str) -> DriveError {
+    DriveError::new(StatusCode::PRECONDITION_FAILED, "precondition_failed", message)
+}
+
+impl Place {
+    /// `user` is the caller, who reaches no other drive.
+    fn parse(address: &str, user: &str) -> Result<Self> {
+        let decode = |part: &str| percent_decode_str(part).decode_utf8().map(String::from);
+        let parts =
+            address.split('/').filter(|part| !part.is_empty()).map(decode).collect::<std::result::Result<Vec<_>, _>>();
+        let parts = parts.map_err(|_| DriveError::invalid("the address is not UTF-8"))?;
+        let (base, names) = match &parts.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+            ["remote.php", "dav", "files" | "uploads", owner, ..] if *owner != user => {
+                return Err(forbidden("this address is of another user"));
+            }
+            ["remote.php", "dav", "files", _, ..] => parts.split_at(4),
+            ["remote.php", "webdav", ..] => parts.split_at(2),
+            ["remote.php", "dav", "uploads", _, transfer, file @ ..] if file.len() < 2 => {
+                return Ok(Self::Transfer { transfer: (*transfer).to_owned(), file: parts.get(5).cloned() });
+            }
+            _ => return Err(DriveError::not_found(format!("the drive is at /remote.php/dav/files/{user}"))),
+        };
+        let path = names.iter().map(|part| name::entry_name(part)).collect::<std::result::Result<TreePath, _>>()?;
+        // The whole path has limits, too.
+        let path = name::tree_path(&name::path_text(&path))?;
+        Ok(Self::Entry { base: properties::encoded(&format!("/{}", base.join("/"))), path })
+    }
+}
+
+impl Asked<'_> {
+    async fn run(&self, body: Body) -> Result<Response> {
+        let method = self.head.method.as_str();
+        let is_of_one_name = |error: &DriveError| {
+            let rule = error.fields.get("rule").and_then(|rule| rule.as_str());
+            rule.is_some_and(|rule| ![NameRule::PathTooLong.code(), NameRule::TooDeep.code()].contains(&rule))
+        };
+        let place = Place::parse(self.head.uri.path(), &self.actor.principal.name).map_err(|error| match method {
+            // Nothing can have such a name. But a path can grow too long by a move of its folder.
+            "GET" | "HEAD" | "PROPFIND" | "DELETE" if is_of_one_name(&error) => DriveError::not_found(error.message),
+            _ => error,
+        })?;
+        let (base, path) = match place {
+            Place::Entry { base, path } => (base, path),
+            Place::Transfer { transfer, file } => return chunks::answer(self, &transfer, file.as_deref(), body).await,
+        };
+        match method {
+            "PROPFIND" => properties::find(self, &base, path, body).await,
+            "PROPPATCH" => properties::patch(self, &base, path, body).await,
+            "GET" | "HEAD" => entries::get(self, path).await,
+            "PUT" => upload::put(self, path, body).await,
+            "MKCOL" => entries::make_folder(self, path, body).await,
+            "DELETE" => entries::delete(self, path).await,
+            "COPY" | "MOVE" => entries::copy_or_move(self, path).await,
+            "LOCK" => locks::lock(self, &base, path, body).await,
+            "UNLOCK" => locks::unlock(self, path).await,
+            _ => Err(DriveError::new(StatusCode::NOT_IMPLEMENTED, "not_implemented", "the method is not supported")),
+        }
+    }
+
+    fn header(&self, name: &str) -> Option<&str> {
+        // A condition that cannot be read must fail, and not count as absent.
+        self.head.headers.get(name).map(|value| std::str::from_utf8(value.as_bytes()).unwrap_or("\u{fffd}").trim())
+    }
+
+    /// Returns the record as it is afterwards.
+    async fn change_dav(&self, entry: EntryId, change: impl Fn(&mut DavRecord) -> Result<()>) -> Result<DavRecord> {
+        for _ in 0..ATTEMPTS_MAX {
+            let before = self.drive.dav(&self.actor, entry).await?;
+            let mut record = before.clone();
+            change(&mut record)?;
+            if record == before || self.drive.set_dav(&self.actor, entry, record.clone()).await? {
+                return Ok(record);
+            }
+        }
+        Err(DriveError::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", "too many changes at once: try again"))
+    }
+
+    async fn entry(&self, path: &TreePath) -> Result<Option<Entry>> {
+        match self.drive.entry(&self.actor, At::Path(path.clone())).await {
+            Err(Error::Refused(Refusal::NoSuchEntry)) => Ok(None),
+            found => Ok(Some(found?)),
+        }
+    }
+
+    async fn existing(&self, path: &TreePath) -> Result<Entry> {
+        self.entry(path).await?.ok_or_else(|| DriveError::not_found("there is no such file or folder"))
+    }
+
+    /// Unlike the other protocols, WebDAV makes no missing folders.
+    async fn check_parent(&self, path: &TreePath) -> Result<()> {
+        let parent = path[..path.len().saturating_sub(1)].to_vec();
+        match parent.is_empty() || self.entry(&parent).await?.is_some_and(|parent| parent.record.is_folder()) {
+            true => Ok(()),
+            false => Err(DriveError::conflict("parent_gone", "the folder does not exist")),
+        }
+    }
+
+    /// The host is not compared, because a proxy may have changed that of the request.
+    fn destination(&self) -> Result<TreePath> {
+        let address =
+            self.header("destination").ok_or_else(|| DriveError::invalid("the header Destination is missing"))?;
+        let path = match address.parse::<Uri>() {
+            Ok(uri) if uri.query().is_none() && !address.contains('#') => uri.path().to_owned(),
+            _ => return Err(DriveError::invalid("the header Destination is no percent-encoded address")),
+        };
+        match Place::parse(&path, &self.actor.principal.name) {
+            Ok(Place::Entry { path, .. }) => Ok(path),
+            Err(error) if error.status != StatusCode::NOT_FOUND => Err(error),
+            _ => Err(forbidden("the destination is not in the drive")),
+        }
+    }
+
+    /// Checks If-Match and If-None-Match against what is there.
+    fn check_tags(&self, standing: Option<&Entry>) -> Result<()> {
+        let names_it = |tags: &str| standing.is_some_and(|entry| tags == "*" || properties::is_among(entry, tags));
+        match self.header("if-match").is_none_or(names_it) && !self.header("if-none-match").is_some_and(names_it) {
+            true => Ok(()),
+            false => Err(precondition_failed("the file is not the one that the request expects")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_reaches_only_the_callers_drive() {
+        let parsed = |address: &str| match Place::parse(address, "ann@kiln") {
+            Ok(Place::Entry { base, path }) => format!("{base} {}", name::path_text(&path)),
+            Ok(transfer) => format!("{transfer:?}"),
+            Err(error) => error.status.as_u16().to_string(),
+        };
+        for (address, expected) in [
+            ("/remote.php/dav/files/ann%40kiln//a%20b/c+d/", "/remote.php/dav/files/ann%40kiln /a b/c+d"),
+            ("/remote.php/webdav/a", "/remote.php/webdav /a"),
+            ("/remote.php/dav/uploads/ann@kiln/7/.file", r#"Transfer { transfer: "7", file: Some(".file") }"#),
+            ("/remote.php/dav/files/bob/a", "403"),
+            ("/remote.php/dav/uploads/bob/7", "403"),
+            ("/remote.php/webdav/a%2Fb", "422"),
+            ("/remote.php/webdav/%2E%2E/bob", "422"),
+            ("/remote.php/webdav/%FF", "400"),
+            ("/remote.php/dav/calendars", "404"),
+        ] {
+            assert_eq!(parsed(address), expected);
+        }
+    }
+}

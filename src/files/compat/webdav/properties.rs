@@ -1,0 +1,279 @@
+//! PROPFIND and PROPPATCH: the properties of WebDAV and of Nextcloud, which are computed, and those that clients store.
+
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
+use futures::{StreamExt, TryStreamExt, stream};
+use http::StatusCode;
+use http::header::CONTENT_TYPE;
+use onggi_cluster::id::UserId;
+use onggi_cluster::metadata::limits::DAV_PROPERTIES_BYTES;
+use onggi_cluster::metadata::tree::dav::{DavLock, DavProperty, DavRecord};
+use onggi_cluster::metadata::tree::{EntryKind, RevisionRecord, TreePath};
+
+use crate::files::compat::webdav::document::{DAV, Node};
+use crate::files::compat::webdav::locks::{self, Touch};
+use crate::files::compat::webdav::{Asked, XML};
+use crate::files::error::{DriveError, Result};
+use crate::files::html::escaped;
+use crate::files::operations::download;
+use crate::files::{file_metadata, request, text_form};
+use crate::percent::segment;
+use crate::s3::timestamp::http_date;
+use crate::services::drive::entries::Entry;
+
+pub const FINITE_DEPTH: &str = "propfind_finite_depth";
+const OWNCLOUD: &str = "http://owncloud.org/ns";
+/// Clients cannot store properties in these namespaces.
+const COMPUTED: [&str; 3] = [DAV, OWNCLOUD, "http://nextcloud.org/ns"];
+const BEGIN: &str =
+    r#"<?xml version="1.0" encoding="UTF-8"?><d:multistatus xmlns:d="DAV:" xmlns:oc="http://owncloud.org/ns">"#;
+const END: &str = "</d:multistatus>";
+/// Of the names in one request together, which are repeated for each entry.
+const NAMES_BYTES_MAX: usize = 8 << 10;
+/// What a request without names gets.
+const USUAL: [&str; 9] = [
+    "lockdiscovery",
+    "supportedlock",
+    "resourcetype",
+    "displayname",
+    "getcontentlength",
+    "getcontenttype",
+    "getetag",
+    "getlastmodified",
+    "creationdate",
+];
+/// Nextcloud's number for room without a limit.
+pub const UNLIMITED: i64 = -3;
+
+/// Namespace and local name.
+type Name = (String, String);
+
+/// How a request wants its entries.
+struct Answer {
+    base: String,
+    user: UserId,
+    user_name: String,
+    /// `None`: the usual ones that the entry has.
+    names: Option<Vec<Name>>,
+    has_values: bool,
+    /// What is left of the quota.
+    room: Option<u64>,
+    locks: Vec<DavLock>,
+}
+
+fn head(entry: &Entry) -> Option<&RevisionRecord> {
+    match &entry.record.kind {
+        EntryKind::File(file) => Some(&file.head),
+        EntryKind::Folder(_) => None,
+    }
+}
+
+/// Changes with the contents of a file, and with anything below a folder.
+pub fn state(entry: &Entry) -> u64 {
+    match &entry.record.kind {
+        EntryKind::File(file) => file.head.rev,
+        EntryKind::Folder(folder) => folder.subtree_seq,
+    }
+}
+
+pub fn etag(entry: &Entry) -> String {
+    let Entry { record, .. } = entry;
+    match head(entry) {
+        Some(head) => download::etag_of(record.id, head),
+        None => format!("\"{:x}-{:x}-{:x}\"", record.created_ms, record.id.0, state(entry)),
+    }
+}
+
+/// Returns whether a list of ETags has that of the entry.
+pub fn is_among(entry: &Entry, tags: &str) -> bool {
+    tags.split(',').any(|tag| tag.trim().trim_matches('"') == etag(entry).trim_matches('"'))
+}
+
+/// Stays through moves, so that clients move their copy too.
+pub fn id(user: UserId, entry: &Entry) -> String {
+    format!("{:08}og{:x}", entry.record.id.0, user.0)
+}
+
+pub fn modified_ms(entry: &Entry) -> u64 {
+    head(entry).map_or(entry.record.created_ms, |head| head.client_modified_ms.unwrap_or(head.modified_ms))
+}
+
+pub fn checksum(entry: &Entry) -> Option<String> {
+    head(entry).filter(|head| head.etag.parts.is_none()).map(|head| format!("MD5:{}", hex::encode(head.etag.md5)))
+}
+
+pub fn encoded(path: &str) -> String {
+    path.split('/').map(|name| segment(name).to_string()).collect::<Vec<_>>().join("/")
+}
+
+pub async fn find(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> Result<Response> {
+    let document = request::document(body).await?;
+    let asked_for = (!document.trim_ascii().is_empty()).then(|| Node::parse(&document, "propfind")).transpose()?;
+    let has_values = asked_for.as_ref().is_none_or(|asked_for| asked_for.child("propname").is_none());
+    let names = asked_for.as_ref().and_then(|asked_for| asked_for.child("prop"));
+    let names: Option<Vec<Name>> = names.map(|prop| prop.children.iter().map(name_of).collect());
+    if names.iter().flatten().map(|(space, name)| space.len() + name.len()).sum::<usize>() > NAMES_BYTES_MAX {
+        return Err(DriveError::invalid("the request names too many properties"));
+    }
+    let wants = |is_it: &dyn Fn(&Name) -> bool| names.as_ref().is_none_or(|names| names.iter().any(is_it));
+    let wants_stored = wants(&|(space, _)| !COMPUTED.contains(&space.as_str()));
+    let wants_locks = wants(&|(_, name)| name == "lockdiscovery");
+    let entry = asked.existing(&path).await?;
+    let is_deep = match asked.header("depth") {
+        _ if !entry.record.is_folder() => false,
+        Some("0") => false,
+        Some("1") => true,
+        _ => return Err(DriveError::new(StatusCode::FORBIDDEN, FINITE_DEPTH, "Depth must be 0 or 1")),
+    };
+    let principal = &asked.actor.principal;
+    let room = match principal.quota_bytes {
+        Some(quota) if names.iter().flatten().any(|(_, name)| name == "quota-available-bytes") => {
+            Some(quota.saturating_sub(asked.drive.usage(&asked.actor).await?.total))
+        }
+        _ => None,
+    };
+    let locks = if wants_locks { asked.locks().await? } else { Vec::new() };
+    let stored =
+        if wants_stored { asked.drive.dav(&asked.actor, entry.record.id).await? } else { DavRecord::default() };
+    let (base, user, user_name) = (base.to_owned(), principal.user, principal.name.clone());
+    let answer = Answer { base, user, user_name, names, has_values, room, locks };
+    if !is_deep {
+        return Ok(multistatus(format!("{BEGIN}{}{END}", answer.of(&entry, &stored)).into()));
+    }
+    let (folder, pages) = asked.drive.children(&asked.actor, entry.record.id, wants_stored).await?;
+    let first = format!("{BEGIN}{}", answer.of(&folder, &stored));
+    let pages =
+        pages.map_ok(move |page| page.iter().map(|(entry, stored)| answer.of(entry, stored)).collect::<String>());
+    Ok(multistatus(Body::from_stream(stream::iter([Ok(first)]).chain(pages).chain(stream::iter([Ok(END.into())])))))
+}
+
+fn name_of(node: &Node) -> Name {
+    (node.namespace.clone(), node.name.clone())
+}
+
+/// Makes all changes or none.
+pub async fn patch(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> Result<Response> {
+    let update = Node::parse(&request::document(body).await?, "propertyupdate")?;
+    let entry = asked.existing(&path).await?;
+    asked.check_tags(Some(&entry))?;
+    asked.check_locks(&path, &[(&path, Touch::Change)]).await?;
+    let mut changes: Vec<(&Node, bool)> = Vec::new();
+    for step in update.children.iter().filter(|step| step.is("set") || step.is("remove")) {
+        changes.extend(step.child("prop").iter().flat_map(|prop| &prop.children).map(|node| (node, step.is("set"))));
+    }
+    let is_computed = |node: &Node| COMPUTED.contains(&node.namespace.as_str());
+    let is_refused = changes.iter().any(|(node, _)| is_computed(node));
+    let apply = |record: &mut DavRecord| {
+        for (node, is_set) in &changes {
+            let (namespace, name) = name_of(node);
+            record.properties.retain(|stored| stored.namespace != namespace || stored.name != name);
+            record.properties.extend(is_set.then(|| DavProperty { namespace, name, content: node.content() }));
+        }
+        let bytes = record.properties.iter().map(|one| one.namespace.len() + one.name.len() + one.content.len());
+        let too_much = format!("an entry can have {DAV_PROPERTIES_BYTES} bytes of properties");
+        match bytes.sum::<usize>() <= DAV_PROPERTIES_BYTES {
+            true => Ok(()),
+            false => Err(DriveError::new(StatusCode::INSUFFICIENT_STORAGE, "too_large", too_much)),
+        }
+    };
+    if !is_refused {
+        asked.change_dav(entry.record.id, apply).await?;
+    }
+    let status = |node: &Node| match (is_computed(node), is_refused) {
+        (true, _) => "403 Forbidden",
+        (false, true) => "424 Failed Dependency",
+        (false, false) => "200 OK",
+    };
+    let propstats: String =
+        changes.iter().map(|(node, _)| propstat(&element(&name_of(node), ""), status(node))).collect();
+    Ok(multistatus(format!("{BEGIN}{}{END}", response(&href(base, &entry), &propstats)).into()))
+}
+
+/// `address` is that of the request.
+pub fn empty_folder(address: &str) -> Response {
+    let found = propstat("<d:resourcetype><d:collection/></d:resourcetype>", "200 OK");
+    multistatus(format!("{BEGIN}{}{END}", response(&escaped(address), &found)).into())
+}
+
+fn multistatus(body: Body) -> Response {
+    (StatusCode::MULTI_STATUS, [(CONTENT_TYPE, XML)], body).into_response()
+}
+
+fn href(base: &str, entry: &Entry) -> String {
+    format!("{base}{}{}", encoded(entry.path.trim_end_matches('/')), if entry.record.is_folder() { "/" } else { "" })
+}
+
+fn response(href: &str, propstats: &str) -> String {
+    format!("<d:response><d:href>{href}</d:href>{propstats}</d:response>")
+}
+
+fn propstat(elements: &str, status: &str) -> String {
+    format!("<d:propstat><d:prop>{elements}</d:prop><d:status>HTTP/1.1 {status}</d:status></d:propstat>")
+}
+
+fn element((space, name): &Name, content: &str) -> String {
+    match space.as_str() {
+        DAV => format!("<d:{name}>{content}</d:{name}>"),
+        OWNCLOUD => format!("<oc:{name}>{content}</oc:{name}>"),
+        _ => format!("<{name} xmlns=\"{}\">{content}</{name}>", escaped(space)),
+    }
+}
+
+impl Answer {
+    fn of(&self, entry: &Entry, stored: &DavRecord) -> String {
+        let stored =
+            stored.properties.iter().map(|one| ((one.namespace.clone(), one.name.clone()), one.content.clone()));
+        let stored: Vec<(Name, String)> = stored.collect();
+        let usual = || {
+            let computed = USUAL.into_iter().map(|name| (DAV.to_owned(), name.to_owned()));
+            computed.chain(stored.iter().map(|(name, _)| name.clone())).collect()
+        };
+        let stored_value = |name: &Name| stored.iter().find(|(of, _)| of == name).map(|(_, content)| content.clone());
+        let (mut found, mut missing) = (String::new(), String::new());
+        for name in self.names.clone().unwrap_or_else(usual) {
+            match self.value(entry, &name).or_else(|| stored_value(&name)) {
+                Some(value) => found += &element(&name, if self.has_values { &value } else { "" }),
+                None if self.names.is_some() => missing += &element(&name, ""),
+                None => {}
+            }
+        }
+        let mut propstats = propstat(&found, "200 OK");
+        if !missing.is_empty() {
+            propstats += &propstat(&missing, "404 Not Found");
+        }
+        response(&href(&self.base, entry), &propstats)
+    }
+
+    /// Returns it as XML.
+    fn value(&self, entry: &Entry, (space, name): &Name) -> Option<String> {
+        let (head, own_name) = (head(entry), entry.path.rsplit('/').next().unwrap_or(""));
+        let bytes = head.map_or_else(|| entry.record.totals().bytes, |head| head.bytes);
+        Some(match (space.as_str(), name.as_str(), head) {
+            (DAV, "resourcetype", None) => "<d:collection/>".into(),
+            (DAV, "resourcetype", Some(_)) | (OWNCLOUD, "share-types", _) => String::new(),
+            // Names may have characters that XML has not.
+            (DAV, "displayname", _) => escaped(&own_name.replace(['\u{fffe}', '\u{ffff}'], "\u{fffd}")),
+            (DAV, "getcontentlength", Some(_)) | (DAV, "quota-used-bytes", None) | (OWNCLOUD, "size", _) => {
+                bytes.to_string()
+            }
+            (DAV, "getcontentlength", None) | (OWNCLOUD, "favorite", _) => "0".into(),
+            (DAV, "getcontenttype", Some(head)) => {
+                escaped(file_metadata::media_type(head.headers.content_type.as_deref(), own_name))
+            }
+            (DAV, "supportedlock", _) => locks::SUPPORTED.into(),
+            (DAV, "lockdiscovery", _) => locks::discovery(&self.locks, &self.base, &entry.path),
+            (DAV, "getetag", _) => etag(entry),
+            (DAV, "getlastmodified", _) => http_date(modified_ms(entry)),
+            (DAV, "creationdate", _) => text_form::time_in_seconds(entry.record.created_ms),
+            (DAV, "quota-available-bytes", None) => self.room.map_or(UNLIMITED.to_string(), |room| room.to_string()),
+            (OWNCLOUD, "id", _) => id(self.user, entry),
+            (OWNCLOUD, "fileid", _) => entry.record.id.0.to_string(),
+            // Read, delete, rename, move; and write, or make files and folders inside.
+            (OWNCLOUD, "permissions", Some(_)) => "GDNVW".into(),
+            (OWNCLOUD, "permissions", None) => "GDNVCK".into(),
+            (OWNCLOUD, "checksums", _) => format!("<oc:checksum>{}</oc:checksum>", checksum(entry)?),
+            (OWNCLOUD, "owner-id" | "owner-display-name", _) => escaped(&self.user_name),
+            _ => return None,
+        })
+    }
+}
