@@ -38,7 +38,8 @@ struct OpenBlobsState {
 
 #[derive(Clone, Copy)]
 enum Protection {
-    Open,
+    /// By so many. A restore that is repeated writes the same ID again.
+    Open(usize),
     Until(Instant),
 }
 
@@ -73,7 +74,9 @@ impl OpenBlobs {
     }
 
     fn open(&self, blob: BlobId, role: Role) -> OpenBlob {
-        self.inner.protected.lock().insert(blob.whole(), Protection::Open);
+        let mut protected = self.inner.protected.lock();
+        let protection = protected.entry(blob.whole()).or_insert(Protection::Open(0));
+        *protection = Protection::Open(if let Protection::Open(others) = protection { *others + 1 } else { 1 });
         OpenBlob { blobs: self.clone(), blob, role }
     }
 
@@ -87,7 +90,7 @@ impl OpenBlobs {
         let young = self.inner.clock.unix_ms() < blob.created_ms().saturating_add(self.grace_ms());
         young
             || match self.inner.protected.lock().get(&blob.whole()) {
-                Some(Protection::Open) => true,
+                Some(Protection::Open(_)) => true,
                 Some(Protection::Until(end)) => self.inner.clock.now() < *end,
                 None => false,
             }
@@ -97,7 +100,7 @@ impl OpenBlobs {
     pub fn forget_expired(&self) {
         let now = self.inner.clock.now();
         self.inner.protected.lock().retain(|_, protection| match protection {
-            Protection::Open => true,
+            Protection::Open(_) => true,
             Protection::Until(end) => now < *end,
         });
     }
@@ -106,7 +109,11 @@ impl OpenBlobs {
         // A blob younger than half the grace period has at least that half left for its commit.
         let slow = self.inner.clock.unix_ms() >= blob.created_ms().saturating_add(self.grace_ms() / 2);
         let left = if slow { self.inner.grace } else { self.inner.grace.min(COMMIT_TIME_MAX) };
-        self.inner.protected.lock().insert(blob.whole(), Protection::Until(self.inner.clock.now() + left));
+        let mut protected = self.inner.protected.lock();
+        match protected.get_mut(&blob.whole()) {
+            Some(Protection::Open(openers @ 2..)) => *openers -= 1,
+            _ => drop(protected.insert(blob.whole(), Protection::Until(self.inner.clock.now() + left))),
+        }
     }
 
     fn grace_ms(&self) -> u64 {
@@ -274,6 +281,19 @@ mod tests {
         assert!(!blobs.protects(slow));
         blobs.forget_expired();
         assert!(blobs.inner.protected.lock().is_empty());
+    }
+
+    #[test]
+    fn the_end_of_one_attempt_leaves_the_next_one_protected() {
+        let (clock, blobs) = blobs();
+        let blob = BlobId::new(OwnerKey(1), 1, 1);
+        let (first, second) = (blobs.register(blob), blobs.register(blob));
+        drop(first);
+        clock.pass(Duration::from_millis(500));
+        assert!(blobs.protects(blob));
+        drop(second);
+        clock.pass(Duration::from_millis(500));
+        assert!(!blobs.protects(blob));
     }
 
     #[test]

@@ -73,7 +73,11 @@ impl Job<'_> {
                 self.report.problem(format!("{}: the bucket `{bucket}` cannot be reached: {why}", user.name));
             }
         }
-        self.call(Method::DELETE, &base, Bytes::new()).await.map(drop)
+        match self.call(Method::DELETE, &base, Bytes::new()).await {
+            // Only the answer was lost.
+            Err(_) if self.admin.get::<BackupSource>("/backup").await?.restoring_ms.is_none() => Ok(()),
+            finished => finished.map(drop),
+        }
     }
 
     async fn put_packs(&self, path: &str, packs: &[String], jobs: usize) -> Result<()> {

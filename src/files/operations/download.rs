@@ -12,8 +12,7 @@ use http::header::{
     CONTENT_TYPE, ETAG, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, LAST_MODIFIED, RANGE, X_CONTENT_TYPE_OPTIONS,
 };
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
-use onggi_cluster::id::{EntryId, VersionId};
-use onggi_cluster::metadata::tree::RevisionRecord;
+use onggi_cluster::id::VersionId;
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
@@ -112,12 +111,22 @@ pub async fn answer(
     file: &StoredFile,
     headers: &HeaderMap,
 ) -> std::result::Result<Response, Error> {
-    let mut response = match is_known(file, headers) {
+    answer_tagged(drive, file, headers, etag(file)).await
+}
+
+/// Like `answer`, for a protocol with ETags of its own.
+pub async fn answer_tagged(
+    drive: &DriveService,
+    file: &StoredFile,
+    headers: &HeaderMap,
+    ours: String,
+) -> std::result::Result<Response, Error> {
+    let mut response = match is_known(file, headers, &ours) {
         true => StatusCode::NOT_MODIFIED.into_response(),
-        false => send_range(drive, file, headers).await?,
+        false => send_range(drive, file, headers, &ours).await?,
     };
     let into = response.headers_mut();
-    insert(into, ETAG, etag(file));
+    insert(into, ETAG, ours);
     insert(into, LAST_MODIFIED, http_date(file.revision.modified_ms));
     into.insert(CACHE_CONTROL, ASK_AGAIN);
     describe(&mut response, file);
@@ -128,10 +137,11 @@ async fn send_range(
     drive: &DriveService,
     file: &StoredFile,
     headers: &HeaderMap,
+    ours: &str,
 ) -> std::result::Result<Response, Error> {
     let bytes = file.revision.bytes;
     let asked = request::text(headers, RANGE.as_str()).and_then(ByteRange::parse);
-    let asked = asked.filter(|_| if_range_holds(file, headers));
+    let asked = asked.filter(|_| if_range_holds(headers, ours));
     let range = match asked.map(|asked| asked.resolve(bytes)) {
         None => 0..bytes,
         Some(Ok(range)) => range,
@@ -213,18 +223,14 @@ pub fn insert(headers: &mut HeaderMap, name: HeaderName, value: String) {
 /// Identifies the entry, its revision and its contents. Every tree numbers entries and revisions from the start, and
 /// the next user of a browser has another tree.
 fn etag(file: &StoredFile) -> String {
-    etag_of(file.entry.record.id, &file.revision)
-}
-
-pub fn etag_of(entry: EntryId, revision: &RevisionRecord) -> String {
-    format!("\"{}-{}\"", VersionId::of_revision(revision.rev, entry), bare(&revision.etag))
+    let StoredFile { entry, revision, .. } = file;
+    format!("\"{}-{}\"", VersionId::of_revision(revision.rev, entry.record.id), bare(&revision.etag))
 }
 
 /// RFC 9110 §13.2.2: if there is a condition on the tag, the date is ignored. The date must match exactly: a file that
 /// was moved here may be older than the one that was here before.
-fn is_known(file: &StoredFile, headers: &HeaderMap) -> bool {
+fn is_known(file: &StoredFile, headers: &HeaderMap, ours: &str) -> bool {
     if let Some(tags) = request::text(headers, IF_NONE_MATCH.as_str()) {
-        let ours = etag(file);
         return tags.split(',').any(|tag| {
             let tag = tag.trim();
             tag == "*" || tag.strip_prefix("W/").unwrap_or(tag) == ours
@@ -236,8 +242,8 @@ fn is_known(file: &StoredFile, headers: &HeaderMap) -> bool {
 
 /// The range applies without `If-Range`, or if that has the tag of this revision. A date never matches: all files of a
 /// copied folder have the same one (RFC 9110 §13.1.5 requires a strong validator).
-fn if_range_holds(file: &StoredFile, headers: &HeaderMap) -> bool {
-    request::text(headers, IF_RANGE.as_str()).is_none_or(|tag| tag == etag(file))
+fn if_range_holds(headers: &HeaderMap, ours: &str) -> bool {
+    request::text(headers, IF_RANGE.as_str()).is_none_or(|tag| tag == ours)
 }
 
 /// The root folder has no name of its own.

@@ -75,7 +75,7 @@ test('a policy reaches the members of a group, until it is deleted', async () =>
   assert.match(await page.getByLabel('Policy as JSON').inputValue(), /ana--drive\/a&b\*/)
   await ana.clicks('Discard the JSON and use ticks')
   await page.getByLabel('All buckets').check()
-  await page.getByLabel('Read, write and delete').check()
+  await page.getByLabel('Read, write, delete, publish and lock').check()
   await ana.clicks('Save')
   await gets(200, 'PUT', '/ana--drive/new.txt')
   await page.waitForSelector('dialog', { state: 'detached' })

@@ -163,6 +163,18 @@ test('text is edited in place, but not over the change of somebody else', async 
   await ana.clicks('Save as a copy')
   const [, copy] = /“(.*)”/.exec(await page.getByText(/conflicted copy.* was saved/).textContent())
   assert.deepEqual([await stored('0.txt'), await stored(copy)], ['theirs', 'mine'])
+
+  await write('not saved')
+  const cookies = await page.context().cookies()
+  await page.context().clearCookies()
+  const asked = page.waitForResponse('**/console/session')
+  await ana.clicks('Save')
+  await asked
+  await page.waitForSelector('text=You were signed out')
+  await page.context().addCookies(cookies)
+  await ana.clicks('Save')
+  await page.waitForSelector('[aria-label="Text of the file"]', { state: 'detached' })
+  assert.equal(await stored('0.txt'), 'not saved')
 })
 
 test('the page complained of nothing', () => ana.isContent())

@@ -106,13 +106,14 @@ fn begin(namespace: &str, start: &BytesStart<'_>) -> Option<Node> {
             Some(("xmlns", _)) if value.is_empty() => return None,
             Some(("xmlns", _)) => {}
             None if key == "xmlns" => {}
-            _ if is_name(key.trim_start_matches("xml:")) && is_text(&value) => {
+            _ if is_name(key.strip_prefix("xml:").unwrap_or(key)) && is_text(&value) => {
                 attributes += &format!(" {key}=\"{}\"", escaped(&value));
             }
             _ => return None,
         }
     }
-    let is_valid = is_name(&name) && is_text(&namespace) && namespace.len() <= NAMESPACE_BYTES_MAX;
+    let is_reserved = ["http://www.w3.org/XML/1998/namespace", "http://www.w3.org/2000/xmlns/"].contains(&&*namespace);
+    let is_valid = !is_reserved && is_name(&name) && is_text(&namespace) && namespace.len() <= NAMESPACE_BYTES_MAX;
     is_valid.then(|| Node { namespace, name, attributes, texts: vec![String::new()], children: Vec::new() })
 }
 
@@ -128,7 +129,16 @@ mod tests {
         };
         let expected = r#"1 &lt; <jar xmlns="urn:a&amp;b" size="&quot;">2<lid xmlns=""></lid></jar>&amp;"#;
         assert_eq!(content(r#"1 &lt; <k:jar size='"'>2<lid/></k:jar><![CDATA[&]]>"#).as_deref(), Some(expected));
-        for bad in ["<x:jar/>", "<jar k:size='1'/>", "&#1;", "&own;", "<a>", &"<a>".repeat(99)] {
+        for bad in [
+            "<x:jar/>",
+            "<xml:jar/>",
+            "<jar xml:xml:a='1'/>",
+            "<jar k:size='1'/>",
+            "&#1;",
+            "&own;",
+            "<a>",
+            &"<a>".repeat(99),
+        ] {
             assert_eq!(content(bad), None, "{bad}");
         }
     }

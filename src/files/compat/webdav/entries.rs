@@ -27,10 +27,12 @@ pub async fn get(asked: &Asked<'_>, path: TreePath) -> Result<Response> {
         if asked.header("if-match").is_some_and(|tags| tags != "*" && !properties::is_among(&file.entry, tags)) {
             return Err(precondition_failed("the file has changed"));
         }
-        let mut response = match download::answer(asked.drive, &file, &asked.head.headers).await {
-            Err(Error::Vanished) => continue,
-            answered => answered?,
-        };
+        let mut response =
+            match download::answer_tagged(asked.drive, &file, &asked.head.headers, properties::etag(&file.entry)).await
+            {
+                Err(Error::Vanished) => continue,
+                answered => answered?,
+            };
         describe(&mut response, asked, &file.entry);
         let headers = response.headers_mut();
         insert(headers, LAST_MODIFIED, http_date(properties::modified_ms(&file.entry)));
@@ -110,7 +112,7 @@ pub async fn copy_or_move(asked: &Asked<'_>, from: TreePath) -> Result<Response>
         if asked.header("overwrite").is_some_and(|overwrite| overwrite.eq_ignore_ascii_case("F")) {
             return Err(precondition_failed("the destination exists"));
         }
-        trashed = trash(asked, replaced, false).await?;
+        trashed = trash(asked, replaced, asked.names_a_state()).await?;
     }
     let (drive, actor, at) = (asked.drive, &asked.actor, At::Entry(source.record.id));
     let done = match is_move {

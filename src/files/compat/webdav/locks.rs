@@ -54,10 +54,15 @@ fn token_text(lock: &DavLock) -> String {
     format!("opaquelocktoken:{}", parts.join("-"))
 }
 
+/// Returns a path as locks have it: folded, with a slash before each name.
+fn key_of(path: &TreePath) -> String {
+    path.iter().fold(String::new(), |key, name| format!("{key}/{}", name.key))
+}
+
 /// Returns how many names `inner` is below `outer`, if it is.
 fn below(outer: &str, inner: &str) -> Option<usize> {
-    let names = |path: &str| path.split('/').filter(|part| !part.is_empty()).map(name::folded).collect::<Vec<_>>();
-    names(inner).strip_prefix(&names(outer)[..]).map(<[String]>::len)
+    let rest = inner.strip_prefix(outer).filter(|rest| rest.is_empty() || rest.starts_with('/'))?;
+    Some(rest.bytes().filter(|byte| *byte == b'/').count())
 }
 
 fn covers(lock: &DavLock, path: &str) -> bool {
@@ -68,8 +73,13 @@ fn locked() -> DriveError {
     DriveError::new(StatusCode::LOCKED, "locked", "another program has locked this")
 }
 
-/// Returns the locks of a path as XML.
+/// Returns the locks of a path, as people write it, as XML.
 pub fn discovery(locks: &[DavLock], base: &str, path: &str) -> String {
+    if locks.is_empty() {
+        return String::new();
+    }
+    let names: Vec<&str> = path.trim_end_matches('/').split('/').collect();
+    let key = names.iter().map(|part| name::folded(part)).collect::<Vec<_>>().join("/");
     let now_ms = unix_ms(SystemTime::now());
     let described = |lock: &DavLock| {
         format!(
@@ -81,10 +91,10 @@ pub fn discovery(locks: &[DavLock], base: &str, path: &str) -> String {
             lock.owner,
             lock.expires_ms.saturating_sub(now_ms).div_ceil(1000),
             token_text(lock),
-            properties::encoded(&lock.path),
+            properties::encoded(&names[..lock.path.split('/').count()].join("/")),
         )
     };
-    locks.iter().filter(|lock| covers(lock, path)).map(described).collect()
+    locks.iter().filter(|lock| covers(lock, &key)).map(described).collect()
 }
 
 fn parse(header: &str) -> Option<Vec<List<'_>>> {
@@ -128,9 +138,11 @@ impl Asked<'_> {
         lists.ok_or_else(|| DriveError::invalid("the header If is not well-formed, or too long"))
     }
 
-    fn has_token(&self, lock: &DavLock) -> bool {
-        let mut conditions = self.lists().into_iter().flatten().flat_map(|list| list.conditions);
-        conditions.any(|(_, condition)| condition.strip_prefix('<') == Some(&token_text(lock)))
+    /// Returns the locks whose tokens the request has.
+    fn own(&self, locks: &[DavLock]) -> Vec<DavLock> {
+        let conditions = self.lists().into_iter().flatten().flat_map(|list| list.conditions);
+        let tokens: Vec<&str> = conditions.filter_map(|(_, condition)| condition.strip_prefix('<')).collect();
+        locks.iter().filter(|lock| tokens.contains(&token_text(lock).as_str())).cloned().collect()
     }
 
     /// Returns whether the request is only for a certain state of a file.
@@ -157,14 +169,15 @@ impl Asked<'_> {
         if !holds {
             return Err(precondition_failed("the conditions of the header If do not hold"));
         }
+        let own = self.own(&locks);
         for (path, touch) in touched {
-            let path = name::path_text(path);
+            let path = key_of(path);
             let is_near = |lock: &DavLock| below(&path, &lock.path).is_some() || below(&lock.path, &path) == Some(1);
             let in_the_way =
                 locks.iter().filter(|lock| covers(lock, &path) || *touch == Touch::Replace && is_near(lock));
             let is_held = |lock: &DavLock| match lock.is_shared {
-                true => locks.iter().any(|other| covers(other, &lock.path) && self.has_token(other)),
-                false => self.has_token(lock),
+                true => own.iter().any(|own| covers(own, &lock.path)),
+                false => own.iter().any(|own| own.token == lock.token),
             };
             if !in_the_way.into_iter().all(is_held) {
                 return Err(locked());
@@ -183,7 +196,7 @@ impl Asked<'_> {
                 }
             }
         };
-        let (entry, text) = (self.entry(&path).await?, name::path_text(&path));
+        let (entry, text) = (self.entry(&path).await?, key_of(&path));
         // A new entry changes its folder, so the lock of that counts for it.
         let is_here = |lock: &DavLock| covers(lock, &text) || below(&lock.path, &text) == Some(1);
         let is_true = |condition: &str| match condition.split_at(1) {
@@ -207,7 +220,7 @@ impl Asked<'_> {
     pub(super) async fn end_locks(&self, path: &TreePath) -> Result<()> {
         // Without a token, the request would not have been allowed where there is a lock.
         if self.head.headers.contains_key("if") {
-            let path = name::path_text(path);
+            let path = key_of(path);
             let end = |locks: &mut Vec<DavLock>| {
                 locks.retain(|lock| below(&path, &lock.path).is_none());
                 Ok(())
@@ -219,23 +232,23 @@ impl Asked<'_> {
 }
 
 pub async fn lock(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> Result<Response> {
-    let (document, text) = (request::document(body).await?, name::path_text(&path));
+    let (document, text, key) = (request::document(body).await?, name::path_text(&path), key_of(&path));
     let wanted = asked.header("timeout").and_then(|all| all.split(',').next()?.strip_prefix("Second-")?.parse().ok());
     let expires_ms = unix_ms(SystemTime::now()) + wanted.unwrap_or(SECONDS_MAX).clamp(1, SECONDS_MAX) * 1000;
     if document.trim_ascii().is_empty() {
         let renew = |locks: &mut Vec<DavLock>| {
-            let own = locks.iter_mut().find(|lock| covers(lock, &text) && asked.has_token(lock));
+            let own = asked.own(locks);
+            let own = locks.iter_mut().find(|lock| covers(lock, &key) && own.contains(lock));
             own.ok_or_else(|| precondition_failed("there is no such lock here"))?.expires_ms = expires_ms;
             Ok(())
         };
-        let mut own = asked.change_locks(renew).await?;
-        own.retain(|lock| asked.has_token(lock));
+        let own = asked.own(&asked.change_locks(renew).await?);
         return Ok(granted(StatusCode::OK, &own, base, &text));
     }
     let info = Node::parse(&document, "lockinfo")?;
     let new = DavLock {
         token: rand::random(),
-        path: text.clone(),
+        path: key,
         is_deep: asked.header("depth") != Some("0"),
         is_shared: info.child("lockscope").is_some_and(|scope| scope.child("shared").is_some()),
         owner: info.child("owner").map(Node::content).unwrap_or_default(),
@@ -280,7 +293,7 @@ fn granted(status: StatusCode, locks: &[DavLock], base: &str, path: &str) -> Res
 
 pub async fn unlock(asked: &Asked<'_>, path: TreePath) -> Result<Response> {
     let token = asked.header("lock-token").ok_or_else(|| DriveError::invalid("the header Lock-Token is missing"))?;
-    let (token, path) = (token.trim_matches(['<', '>']), name::path_text(&path));
+    let (token, path) = (token.trim_matches(['<', '>']), key_of(&path));
     let end = |locks: &mut Vec<DavLock>| {
         let at = locks.iter().position(|lock| covers(lock, &path) && token_text(lock) == token);
         locks.remove(at.ok_or_else(|| DriveError::conflict("conflict", "there is no such lock here"))?);

@@ -1,7 +1,10 @@
 //! PROPFIND and PROPPATCH: the properties of WebDAV and of Nextcloud, which are computed, and those that clients store.
 
+use std::collections::BTreeSet;
+
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
+use futures::stream::TryChunksError;
 use futures::{StreamExt, TryStreamExt, stream};
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
@@ -15,10 +18,10 @@ use crate::files::compat::webdav::locks::{self, Touch};
 use crate::files::compat::webdav::{Asked, XML};
 use crate::files::error::{DriveError, Result};
 use crate::files::html::escaped;
-use crate::files::operations::download;
 use crate::files::{file_metadata, request, text_form};
 use crate::percent::segment;
 use crate::s3::timestamp::http_date;
+use crate::services::Error;
 use crate::services::drive::entries::Entry;
 
 pub const FINITE_DEPTH: &str = "propfind_finite_depth";
@@ -30,6 +33,7 @@ const BEGIN: &str =
 const END: &str = "</d:multistatus>";
 /// Of the names in one request together, which are repeated for each entry.
 const NAMES_BYTES_MAX: usize = 8 << 10;
+const ENTRIES_AT_ONCE: usize = 16;
 /// What a request without names gets.
 const USUAL: [&str; 9] = [
     "lockdiscovery",
@@ -76,12 +80,11 @@ pub fn state(entry: &Entry) -> u64 {
     }
 }
 
+/// The time tells it from those of other drives, and of one that was set back to a backup. It is short, because some
+/// clients have little room for the header If.
 pub fn etag(entry: &Entry) -> String {
-    let Entry { record, .. } = entry;
-    match head(entry) {
-        Some(head) => download::etag_of(record.id, head),
-        None => format!("\"{:x}-{:x}-{:x}\"", record.created_ms, record.id.0, state(entry)),
-    }
+    let time_ms = head(entry).map_or(entry.record.created_ms, |head| head.modified_ms);
+    format!("\"{time_ms:x}-{:x}-{:x}\"", entry.record.id.0, state(entry))
 }
 
 /// Returns whether a list of ETags has that of the entry.
@@ -111,10 +114,7 @@ pub async fn find(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> 
     let asked_for = (!document.trim_ascii().is_empty()).then(|| Node::parse(&document, "propfind")).transpose()?;
     let has_values = asked_for.as_ref().is_none_or(|asked_for| asked_for.child("propname").is_none());
     let names = asked_for.as_ref().and_then(|asked_for| asked_for.child("prop"));
-    let names: Option<Vec<Name>> = names.map(|prop| prop.children.iter().map(name_of).collect());
-    if names.iter().flatten().map(|(space, name)| space.len() + name.len()).sum::<usize>() > NAMES_BYTES_MAX {
-        return Err(DriveError::invalid("the request names too many properties"));
-    }
+    let names = names.map(|prop| distinct_names(prop.children.iter())).transpose()?;
     let wants = |is_it: &dyn Fn(&Name) -> bool| names.as_ref().is_none_or(|names| names.iter().any(is_it));
     let wants_stored = wants(&|(space, _)| !COMPUTED.contains(&space.as_str()));
     let wants_locks = wants(&|(_, name)| name == "lockdiscovery");
@@ -142,6 +142,9 @@ pub async fn find(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> 
     }
     let (folder, pages) = asked.drive.children(&asked.actor, entry.record.id, wants_stored).await?;
     let first = format!("{BEGIN}{}", answer.of(&folder, &stored));
+    // A few entries at a time: with many locks, the text of one is long.
+    let entries = pages.map_ok(|page| stream::iter(page).map(Ok)).try_flatten().try_chunks(ENTRIES_AT_ONCE);
+    let pages = entries.map_err(|failed: TryChunksError<_, Error>| failed.1);
     let pages =
         pages.map_ok(move |page| page.iter().map(|(entry, stored)| answer.of(entry, stored)).collect::<String>());
     Ok(multistatus(Body::from_stream(stream::iter([Ok(first)]).chain(pages).chain(stream::iter([Ok(END.into())])))))
@@ -149,6 +152,14 @@ pub async fn find(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> 
 
 fn name_of(node: &Node) -> Name {
     (node.namespace.clone(), node.name.clone())
+}
+
+fn distinct_names<'a>(nodes: impl Iterator<Item = &'a Node>) -> Result<Vec<Name>> {
+    let names: BTreeSet<Name> = nodes.map(name_of).collect();
+    match names.iter().map(|(space, name)| space.len() + name.len()).sum::<usize>() <= NAMES_BYTES_MAX {
+        true => Ok(names.into_iter().collect()),
+        false => Err(DriveError::invalid("the request names too many properties")),
+    }
 }
 
 /// Makes all changes or none.
@@ -161,8 +172,9 @@ pub async fn patch(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) ->
     for step in update.children.iter().filter(|step| step.is("set") || step.is("remove")) {
         changes.extend(step.child("prop").iter().flat_map(|prop| &prop.children).map(|node| (node, step.is("set"))));
     }
-    let is_computed = |node: &Node| COMPUTED.contains(&node.namespace.as_str());
-    let is_refused = changes.iter().any(|(node, _)| is_computed(node));
+    let names = distinct_names(changes.iter().map(|(node, _)| *node))?;
+    let is_computed = |(space, _): &Name| COMPUTED.contains(&space.as_str());
+    let is_refused = names.iter().any(is_computed);
     let apply = |record: &mut DavRecord| {
         for (node, is_set) in &changes {
             let (namespace, name) = name_of(node);
@@ -179,13 +191,12 @@ pub async fn patch(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) ->
     if !is_refused {
         asked.change_dav(entry.record.id, apply).await?;
     }
-    let status = |node: &Node| match (is_computed(node), is_refused) {
+    let status = |name: &Name| match (is_computed(name), is_refused) {
         (true, _) => "403 Forbidden",
         (false, true) => "424 Failed Dependency",
         (false, false) => "200 OK",
     };
-    let propstats: String =
-        changes.iter().map(|(node, _)| propstat(&element(&name_of(node), ""), status(node))).collect();
+    let propstats: String = names.iter().map(|name| propstat(&element(name, ""), status(name))).collect();
     Ok(multistatus(format!("{BEGIN}{}{END}", response(&href(base, &entry), &propstats)).into()))
 }
 

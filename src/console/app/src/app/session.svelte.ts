@@ -10,12 +10,15 @@ type State = { is: 'asking' } | { is: 'out' } | { is: 'in'; user: string; admin:
 
 class Session {
   #doubted = false
+  /** While it is set, the page stays although the session has ended, until another user signs in. */
+  hasUnsavedText = false
   state = $state.raw<State>({ is: 'asking' })
 
   async ask(): Promise<void> {
     const before = this.state
     try {
       const found = await api.current()
+      if (!found && this.hasUnsavedText) return
       if (before.is === 'in' && before.user !== found?.user) await this.#end()
       else if (found) this.#enter(found)
       else this.state = { is: 'out' }

@@ -5,6 +5,7 @@
   import type { FileEntry } from '../api/types'
   import { asked } from '../app/asked.svelte'
   import { lookAgain } from '../app/live'
+  import { session } from '../app/session.svelte'
   import { toasts } from '../app/toasts.svelte'
   import { isEditable, kindOf } from '../folder/kind'
   import Button from '../ui/Button.svelte'
@@ -35,10 +36,16 @@
     if (encoding === 'unknown' || written.includes('\0')) throw new ApiError(400, 'not_text', t('edit_not_possible'))
     // A text area knows only one kind of line ending.
     text = written.replace(/\r\n?/g, '\n')
-    return { file, encoding, before: text, mark: content.slice(0, 3).join() === '239,187,191' ? '\ufeff' : '', ending: written.includes('\r\n') ? '\r\n' : '\n' }
+    const ending = written.includes('\r\n') ? '\r\n' : '\n'
+    const isMixed = text.replaceAll('\n', ending) !== written
+    return { file, encoding, before: text, mark: content.slice(0, 3).join() === '239,187,191' ? '\ufeff' : '', ending, isMixed }
   })
   const isChanged = $derived(read.value !== undefined && text !== read.value.before)
   const isStale = $derived(refusal instanceof ApiError && [404, 409].includes(refusal.status))
+  $effect(() => {
+    session.hasUnsavedText = isChanged
+    return () => (session.hasUnsavedText = false)
+  })
 
   /** `asCopy`: beside the file, if somebody else has changed it. */
   async function save(asCopy = false) {
@@ -81,12 +88,15 @@
   <Waiting answer={read} />
   {#if read.value}
     {#if read.value.encoding !== 'utf-8'}<Notice tone="warn">{t('edit_encoding', { encoding: read.value.encoding.toUpperCase() })}</Notice>{/if}
+    {#if read.value.isMixed}<Notice tone="warn">{t('edit_line_ends')}</Notice>{/if}
     <textarea aria-label={t('edit_text')} spellcheck="false" hidden={previewing} readonly={saving} bind:value={text} {@attach focused}></textarea>
     {#if previewing}
       <div class="shown">{#await import('./Markdown.svelte') then { default: Markdown }}<Markdown {text} />{/await}</div>
     {/if}
     {#if isStale}
       <Notice><p>{t('edit_stale')}</p><Button onclick={() => save(true)}>{t('edit_copy')}</Button></Notice>
+    {:else if refusal instanceof ApiError && refusal.status === 401}
+      <Notice>{t('edit_signed_out')}</Notice>
     {:else if refusal}
       <Notice>{inWords(refusal)}</Notice>
     {/if}

@@ -149,7 +149,7 @@ export const manage = {
   rights_delete_text: 'These rights and restrictions no longer apply to {name}. This cannot be undone.',
   rights_all: 'All buckets, also future ones and your drive',
   rights_no_bucket: 'Choose at least one bucket.',
-  rights_write: 'Read, write and delete',
+  rights_write: 'Read, write, delete, publish and lock',
   rights_reads: 'reads {reach}',
   rights_writes: 'reads and writes {reach}',
   rights_custom: 'written as JSON',

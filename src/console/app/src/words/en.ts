@@ -256,6 +256,8 @@ export const en = {
   edit_not_possible: 'This file cannot be edited here: it is too large, or not text in a known encoding.',
   edit_encoding: 'This file is written in {encoding}. It will be saved as UTF-8.',
   edit_stale: 'The file was changed, moved or deleted meanwhile, so your text was not saved.',
+  edit_line_ends: 'This file has several kinds of line ends. Saving makes them all the same.',
+  edit_signed_out: 'You were signed out, so your text was not saved. Copy it, and sign in again.',
   edit_copy: 'Save as a copy',
   edit_discard_sure: 'Discard your changes?',
   edit_discard_text: 'They have not been saved.',

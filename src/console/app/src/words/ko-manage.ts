@@ -145,7 +145,7 @@ export const manage = {
   rights_delete_text: '이 권한과 제한이 {name}에 더 이상 적용되지 않습니다. 되돌릴 수 없습니다.',
   rights_all: '모든 버킷(앞으로 만들 버킷과 내 드라이브 포함)',
   rights_no_bucket: '버킷을 하나 이상 선택하세요.',
-  rights_write: '읽기, 쓰기, 삭제',
+  rights_write: '읽기, 쓰기, 삭제, 공개, 잠금',
   rights_reads: '{reach} 읽기',
   rights_writes: '{reach} 읽기와 쓰기',
   rights_custom: 'JSON으로 작성됨',

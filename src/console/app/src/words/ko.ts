@@ -239,6 +239,8 @@ export const ko: Table = {
   edit_not_possible: '이 파일은 여기에서 편집할 수 없습니다. 너무 크거나 알려진 인코딩의 텍스트가 아닙니다.',
   edit_encoding: '이 파일의 인코딩은 {encoding}입니다. UTF-8로 저장됩니다.',
   edit_stale: '그사이 파일이 바뀌었거나 이동 또는 삭제되어 저장하지 않았습니다.',
+  edit_line_ends: '이 파일에는 여러 종류의 줄 끝이 섞여 있습니다. 저장하면 모두 같아집니다.',
+  edit_signed_out: '로그아웃되어 저장하지 않았습니다. 내용을 복사한 뒤 다시 로그인하세요.',
   edit_copy: '사본으로 저장',
   edit_discard_sure: '변경 사항을 버릴까요?',
   edit_discard_text: '아직 저장하지 않았습니다.',

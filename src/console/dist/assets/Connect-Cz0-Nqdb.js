@@ -1,0 +1,26 @@
+import{$ as e,B as t,E as n,F as r,K as i,M as a,N as o,Q as s,W as c,X as l,Z as u,it as d,k as f,lt as p,nt as m,ot as h,pt as g,q as _,st as v,tt as y,ut as b,z as x}from"./disclose-version-DmR06zKk.js";import{A as S,F as C,H as w,I as T,P as E,f as D,h as O,y as k}from"./index-DaKdXwRB.js";import{K as A,U as j,a as M}from"./Button-DwfW3JAn.js";import{n as N,t as P}from"./Command-C3Km9kqR.js";function F(e,t,n,r){let{host:i,origin:a}=location,{buckets:o=[],prefix:s=``}=r,[c=t]=o,l=c===t?`connect_s3_text`:o.length>1?`connect_s3_limited`:void 0,u=`${c}/${s}`,d=r.read_only?[`onggi:${u}`,`photos`]:[`photos`,`onggi:${u}photos`];return[{title:`connect_sync`,note:`connect_sync_text`,text:`onggi drive login ${j(a)} --user ${j(e)}
+onggi drive sync ~/Documents /Documents`},{title:`connect_curl`,text:`curl -u ${e} --data-binary @photo.jpg \\
+  "${a}/files/upload?uploadType=media&path=/photo.jpg"`},{title:`connect_rclone`,note:l,ofBuckets:!0,text:`rclone config create onggi s3 provider=Minio endpoint=${n} \\
+  access_key_id=${r.access_key} secret_access_key=${r.secret_key}
+rclone copy ${d.map(j).join(` `)}`},{title:`connect_s3`,note:l,ofBuckets:!0,text:`export AWS_ACCESS_KEY_ID=${r.access_key} AWS_SECRET_ACCESS_KEY=${r.secret_key}
+export AWS_ENDPOINT_URL=${n} AWS_REGION=us-east-1
+aws s3 ls ${j(`s3://${u}`)}`},{title:`connect_python`,text:`from google.resumable_media.requests import ResumableUpload
+from requests import Session
+
+session = Session()
+session.auth = ("${e}", "APP-PASSWORD")
+upload = ResumableUpload("${a}/files/upload?uploadType=resumable", 8 << 20)
+with open("film.mp4", "rb") as film:
+    upload.initiate(session, film, {"path": "/film.mp4"}, "video/mp4")
+    while not upload.finished:
+        upload.transmit_next_chunk(session)`},{title:`connect_dropbox`,note:`connect_dropbox_text`,text:`import os
+
+for name in ["API", "API_CONTENT", "API_NOTIFY", "WEB"]:
+    os.environ[f"DROPBOX_{name}_HOST"] = "${i}"
+import dropbox
+
+flow = dropbox.DropboxOAuth2FlowNoRedirect("my program", use_pkce=True, token_access_type="offline")
+print("Sign in at", flow.start())
+signed_in = flow.finish(input("Code: ").strip())
+drive = dropbox.Dropbox(oauth2_refresh_token=signed_in.refresh_token, app_key="my program")
+print(drive.files_list_folder("").entries)`}]}var I=r(`<p> </p> <!> <p><a href="/access"> </a></p>`,1),L=r(`<dt class="svelte-150muds"> </dt> <dd class="svelte-150muds"><code class="svelte-150muds"> </code><!></dd>`,1),R=r(`<p> </p> <dl></dl> <p><a href="/devices"> </a></p>`,1),z=r(`<p> </p>`),B=r(`<!> <!>`,1),V=r(`<p> <a href="/docs"> </a>.</p>`),H=r(`<p> </p> <p> </p> <!> <!> <!> <!>`,1);function U(r,x){v(x,!0);let j=i(()=>x.chosen?{buckets:[x.chosen]}:{}),U=m(``),W=m(``),G=m([]),K=m({access_key:`KEY`,secret_key:`SECRET`,...j}),q=d(()=>F(x.user,c(U),c(W),c(K)).filter(({ofBuckets:e})=>e||!x.chosen)),J=d(()=>[[A(`connect_dav_apps`),location.origin],[A(`connect_dav_address`),`${location.origin}/remote.php/dav/files/${encodeURIComponent(x.user)}`],[A(`signin_user`),x.user]]);S(async()=>{await(async e=>{y(U,e.bucket,!0),y(W,e.s3,!0)})(await T()),y(G,(await k()).map(({name:e})=>e))});{let i=d(()=>A(`nav_connect`));D(r,{get title(){return c(i)},children:(r,i)=>{var m=H(),h=u(m),v=s(h,!0),S=e(h,2),T=s(S,!0),D=e(S,2);{let n=d(()=>A(`access_title`));O(D,{get title(){return c(n)},children:(n,r)=>{var i=I(),d=u(i),f=s(d,!0),p=e(d,2);N(p,{get door(){return C},get buckets(){return c(G)},get chosen(){return x.chosen},made:(e,t)=>y(K,{...t,...e})});var m=e(p,2),h=l(m),g=s(h,!0);b(m),_((e,t)=>{a(f,e),a(g,t)},[()=>A(`access_text`),()=>A(`connect_iam`)]),t(`click`,h,function(...e){w.follow?.apply(this,e)}),o(n,i)},$$slots:{default:!0}})}var k=e(D,2),j=r=>{{let i=d(()=>A(`connect_dav`));O(r,{get title(){return c(i)},children:(r,i)=>{var f=R(),p=u(f),m=s(p,!0),h=e(p,2);n(h,21,()=>c(J),([e,t])=>e,(t,n)=>{var r=d(()=>g(c(n),2));let i=()=>c(r)[0],f=()=>c(r)[1];var p=L(),m=u(p),h=s(m,!0),v=e(m,2),y=l(v),x=s(y,!0),S=e(y);{let e=d(()=>A(`copy_what`,{name:i()}));E(S,{icon:`copy`,get label(){return c(e)},onclick:()=>M(f())})}b(v),_(()=>{a(h,i()),a(x,f())}),o(t,p)}),b(h);var v=e(h,2),y=l(v),x=s(y,!0);b(v),_((e,t)=>{a(m,e),a(x,t)},[()=>A(`connect_dav_text`),()=>A(`connect_dav_password`)]),t(`click`,y,function(...e){w.follow?.apply(this,e)}),o(r,f)},$$slots:{default:!0}})}};f(k,e=>{x.chosen||e(j)});var F=e(k,2);n(F,17,()=>c(q),({title:e,note:t,text:n})=>e,(t,n)=>{let r=()=>c(n).title,i=()=>c(n).note,l=()=>c(n).text;{let n=d(()=>A(r()));O(t,{get title(){return c(n)},children:(t,n)=>{var r=B(),d=u(r),p=e=>{var t=z(),n=s(t,!0);_(e=>a(n,e),[()=>A(i(),{bucket:c(U)})]),o(e,t)};f(d,e=>{i()&&e(p)});var m=e(d,2);P(m,{get text(){return l()}}),o(t,r)},$$slots:{default:!0}})}});var W=e(F,2);{let t=d(()=>A(`connect_api`));O(W,{get title(){return c(t)},children:(t,n)=>{var r=V(),i=l(r,!0),c=e(i),u=s(c,!0);p(),b(r),_((e,t)=>{a(i,e),a(u,t)},[()=>A(`connect_api_text`),()=>A(`connect_api_link`)]),o(t,r)},$$slots:{default:!0}})}_((e,t)=>{a(v,e),a(T,t)},[()=>A(`connect_text`),()=>A(`connect_trust`)]),o(r,m)},$$slots:{default:!0}})}h()}x([`click`]);export{U as default};
