@@ -119,6 +119,7 @@ async fn list(repository: &Repository, json: bool) -> Result<()> {
     if json {
         return output::print_json(&json!({ "backups": backups }));
     }
+    ensure!(!backups.is_empty(), "there is no complete backup in this place");
     let cell = |value: &serde_json::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let row = |backup: &serde_json::Value| {
         ["name", "cluster", "release", "users", "lost"].map(|key| cell(&backup[key])).into()

@@ -75,6 +75,8 @@ impl Exports {
     pub fn new(audit: &AuditConfig, traces: &TracesConfig) -> anyhow::Result<Self> {
         let mut of_audit = Vec::new();
         if let Some(path) = &audit.file {
+            let has_folder = std::path::absolute(path)?.parent().is_some_and(Path::is_dir);
+            anyhow::ensure!(has_folder, "`audit.file`: the folder of {} does not exist", path.display());
             of_audit.push(Queue::new("audit_file", Destination::File(path.clone())));
         }
         if let Some(url) = &audit.webhook {

@@ -84,6 +84,24 @@ def test_the_audit_log_says_who_did_what_in_its_file_and_at_its_webhook(tmp_path
     assert "signed in" not in server.log.read_text()
 
 
+def test_a_configuration_is_checked_with_its_files_and_nothing_is_started(tmp_path):
+    def check(text):
+        (tmp_path / "onggi.toml").write_text(text)
+        done = subprocess.run([BINARY, "config", "check"], cwd=tmp_path, env={}, capture_output=True, text=True, check=False)
+        return done.returncode, done.stdout + done.stderr
+
+    assert check('\ufeff[audit]\r\nfile = "audit.log"\r\n') == (0, "audit.file = audit.log\nthe configuration is valid\n")
+    for text, cause in [
+        ('[audit]\nfiles = "audit.log"', "did you mean `audit.file`"),
+        ('[audit]\nfile = "missing/audit.log"', "does not exist"),
+        ('[traces]\ntoken_file = "missing"', "cannot read missing"),
+        ('[tls]\ncertificate = "missing.pem"\nprivate_key = "missing.key"', "missing.pem"),
+    ]:
+        status, said = check(text)
+        assert status == 1 and cause in said, said
+    assert [path.name for path in tmp_path.iterdir()] == ["onggi.toml"]
+
+
 def as_base64(found):
     """OTLP writes ids in hex, where the JSON of Protobuf has Base64."""
     return f'{found[1]}"{base64.b64encode(bytes.fromhex(found[2])).decode()}"'
