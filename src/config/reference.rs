@@ -48,7 +48,7 @@ pub fn markdown() -> String {
     page
 }
 
-fn sections() -> [(&'static str, &'static str); 13] {
+fn sections() -> [(&'static str, &'static str); 15] {
     fn of<S: Section>() -> (&'static str, &'static str) {
         (S::NAME, S::ABOUT)
     }
@@ -66,6 +66,8 @@ fn sections() -> [(&'static str, &'static str); 13] {
         of::<super::OidcConfig>(),
         of::<super::VaultConfig>(),
         of::<super::ObservabilityConfig>(),
+        of::<super::AuditConfig>(),
+        of::<super::TracesConfig>(),
     ]
 }
 
