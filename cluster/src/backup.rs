@@ -30,10 +30,10 @@ use crate::metadata::{account, bucket, contents};
 /// The level that has backups, and the newest that this release can restore.
 pub const LEVEL: Level = Level(2);
 
-/// Of records and inline payloads together. A change makes the next backup write about twice the mean.
+/// A pack counts records and inline payloads together. A change makes the next backup write about twice the mean.
 const PACK_BYTES_MEAN: u64 = 512 << 10;
 const PACK_BYTES_MAX: u64 = 2 << 20;
-/// So that a command holds up no heartbeat.
+/// A command stays this small, so that it holds up no heartbeat.
 const COMMAND_BYTES: usize = 256 << 10;
 
 /// SHA-256 of the records of a pack. They name its payloads, which never change.

@@ -180,7 +180,7 @@ pub struct Bucket {
     pub bytes: u64,
     #[serde(default)]
     pub quota_bytes: Option<u64>,
-    /// In the last 30 days; only in lists.
+    /// The growth of the last 30 days. Only lists fill it in.
     #[serde(default)]
     pub growth_bytes: i64,
 }

@@ -50,7 +50,7 @@ pub const NOTIFICATION_TARGET_NAME_BYTES: usize = 64;
 
 /// All WebDAV properties of an entry together.
 pub const DAV_PROPERTIES_BYTES: usize = 8 << 10;
-/// In one drive.
+/// One drive holds at most this many WebDAV locks.
 pub const DAV_LOCKS: usize = 200;
 
 pub const BUCKET_NAME_BYTES: usize = 63;
