@@ -3,13 +3,16 @@
 import json
 import os
 import shutil
+import socket
+import socketserver
 import subprocess
 import tarfile
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 import requests
@@ -155,6 +158,45 @@ def test_everything_comes_back_on_six_disks_after_breaks(tmp_path):
         for key, has_names_left in [("kms/500000", True), ("copy of kms/500000", False)]:
             s3.delete_object(Bucket="jars", Key=key, VersionId=s3.head_object(Bucket="jars", Key=key)["VersionId"])
             assert (admin(new, "status")["sweep"]["waiting"] == 0) == has_names_left
+
+
+def breaks_once(stack, server, after_bytes):
+    """Returns the server behind a relay that drops the first connection which sends this much, and an event for that."""
+    broken, target = threading.Event(), ("127.0.0.1", int(server.web.rsplit(":", 1)[1]))
+
+    def relay(source, sink, limit):
+        with suppress(OSError):
+            while data := source.recv(64 * KIB):
+                limit -= len(data)
+                if limit < 0 and not broken.is_set():
+                    broken.set()
+                    break
+                sink.sendall(data)
+        with suppress(OSError):
+            sink.shutdown(socket.SHUT_RDWR)
+
+    def serve(client, *_):
+        with socket.create_connection(target) as upstream:
+            back = threading.Thread(target=relay, args=(upstream, client, float("inf")))
+            back.start()
+            relay(client, upstream, after_bytes)
+            back.join()
+
+    listener = stack.enter_context(socketserver.ThreadingTCPServer(("127.0.0.1", 0), serve))
+    threading.Thread(target=listener.serve_forever, daemon=True).start()
+    stack.callback(listener.shutdown)
+    return SimpleNamespace(web=f"https://127.0.0.1:{listener.server_address[1]}", endpoint=server.endpoint, data_dir=server.data_dir), broken
+
+
+def test_bytes_that_are_sent_again_count_once(tmp_path):
+    with ExitStack() as stack:
+        old = start(stack, tmp_path / "old")
+        old.endpoint.boto3().create_bucket(Bucket="jars")
+        old.endpoint.boto3().put_object(Bucket="jars", Key="k", Body=payload(9 * MIB))
+        backup(old, "create", tmp_path / "backups")
+        new, broken = breaks_once(stack, successor(stack, tmp_path / "new", old), 2 * MIB)
+        restored = backup(new, "restore", tmp_path / "backups")
+        assert (broken.is_set(), restored["bytes"] // MIB) == (True, 9)
 
 
 def test_a_busy_cluster_goes_to_an_s3_store_and_old_backups_are_deleted(tmp_path, http_server):

@@ -2,6 +2,7 @@
 //! Invariant: the cluster knows how far it is, so the same command goes on after a break.
 
 use std::collections::HashSet;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -100,7 +101,8 @@ impl Job<'_> {
                 self.report.problem(format!("{}: the bytes of {what} were lost before the backup", user.name));
                 return Ok(());
             }
-            match repeated(named.bytes, async || self.put_blob(base, &named).await).await {
+            let counted = AtomicUsize::new(0);
+            match repeated(named.bytes, async || self.put_blob(base, &named, &counted).await).await {
                 Err(error) if error.is::<Damaged>() && options.skip_damaged => {
                     self.report.problem(format!("{}: {what}: {error}", user.name));
                     Ok(())
@@ -126,15 +128,18 @@ impl Job<'_> {
         Ok(blobs)
     }
 
-    /// A piece that cannot be read ends the body early, and the node refuses a blob that is too short.
-    async fn put_blob(&self, base: &str, named: &NamedBlob) -> Result<()> {
+    /// A piece that cannot be read ends the body early, and the node refuses a blob that is too short. `counted`: the
+    /// bytes of the blob that earlier attempts have added to the report.
+    async fn put_blob(&self, base: &str, named: &NamedBlob, counted: &AtomicUsize) -> Result<()> {
         let path =
             format!("{base}/blobs/{}?bytes={}&chunk_bytes={}", blob_text(named.blob), named.bytes, named.chunk_bytes);
         let (mut sender, frames) = mpsc::channel::<Result<Frame<Bytes>, BoxError>>(0);
         let send = async move {
+            let mut read = 0;
             for piece in pieces(named) {
                 let stored = self.repository.piece(named, piece).await?;
-                self.report.add(stored.len());
+                read += stored.len();
+                self.report.add(read.saturating_sub(counted.fetch_max(read, Ordering::Relaxed)));
                 if sender.send(Ok(Frame::data(stored))).await.is_err() {
                     // The response says why.
                     break;
