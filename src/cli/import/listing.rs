@@ -105,11 +105,13 @@ impl<'a> Listing<'a> {
         self.entries.extend(entries);
         if page.text("IsTruncated") == Some("true") {
             let text = |name| page.text(name).unwrap_or("").to_owned();
+            // Ceph encodes the keys, but not this marker, which is the last of them.
+            let key_marker = match page.child("NextKeyMarker").map(|marker| &marker.text) {
+                Some(plain) if self.entries.back().is_some_and(|last| last.key == *plain) => plain.clone(),
+                _ => key_in(page, "NextKeyMarker")?,
+            };
             let mut markers = match self.has_versions {
-                true => vec![
-                    ("key-marker", key_in(page, "NextKeyMarker")?),
-                    ("version-id-marker", text("NextVersionIdMarker")),
-                ],
+                true => vec![("key-marker", key_marker), ("version-id-marker", text("NextVersionIdMarker"))],
                 false => vec![("continuation-token", text("NextContinuationToken"))],
             };
             markers.retain(|(_, value)| !value.is_empty());

@@ -22,6 +22,8 @@ pub struct Counts {
     pub deleted: u64,
     pub only_here: u64,
     pub access_keys: u64,
+    /// Access control lists that were set.
+    pub acls: u64,
     failed: u64,
     failures: Vec<String>,
     notes: Vec<String>,
@@ -81,9 +83,14 @@ impl Report {
 
 impl Counts {
     fn summary(&self) -> String {
-        let Self { copied, unchanged, deleted, only_here, access_keys, .. } = *self;
-        let others =
-            [(unchanged, "were here"), (deleted, "deleted"), (only_here, "only here"), (access_keys, "access keys")];
+        let Self { copied, unchanged, deleted, only_here, access_keys, acls, .. } = *self;
+        let others = [
+            (unchanged, "were here"),
+            (deleted, "deleted"),
+            (only_here, "only here"),
+            (acls, "ACLs"),
+            (access_keys, "access keys"),
+        ];
         let others: String =
             others.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}")).collect();
         format!("{copied} versions copied ({}){others}", output::bytes(self.copied_bytes))

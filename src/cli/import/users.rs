@@ -73,7 +73,7 @@ struct Export {
 }
 
 struct Users<'a> {
-    import: &'a Import,
+    import: &'a Import<'a>,
     admin: &'a AdminClient,
     owner: &'a Owner,
     export: Export,
@@ -97,9 +97,9 @@ impl Owner {
     }
 }
 
-pub async fn import(import: &Import, admin: &AdminClient, owner: &Owner) -> Result<()> {
+pub async fn import(import: &Import<'_>, admin: &AdminClient, owner: &Owner) -> Result<()> {
     let zip = import.from.bytes(Call::new(Method::GET, "/minio/admin/v3/export-iam")).await;
-    let zip = zip.context("only MinIO tells its users, and only to an admin")?;
+    let zip = zip.context("only MinIO and Ceph tell their users, and only to an admin")?;
     let export = Export {
         policies: read(&zip, "policies")?,
         users: read(&zip, "users")?,

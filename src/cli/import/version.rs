@@ -16,13 +16,14 @@ use onggi_cluster::metadata::object::{ETag, Pairs};
 use sha2::Sha256;
 
 use crate::cli::import::listing::Entry;
-use crate::cli::import::{Bucket, Import};
+use crate::cli::import::{Bucket, Import, xml_in};
 use crate::cli::store::{Call, Store, has_code, repeated, status_of, unless_missing};
 use crate::percent::segment;
 use crate::s3::bucket::versioning::id_text;
 use crate::s3::etag;
 use crate::s3::object::origin;
 use crate::s3::timestamp::{iso_8601, parse_iso_8601, unix_seconds};
+use crate::s3::xml::reader::Element;
 use crate::s3::xml::writer::XmlWriter;
 
 /// Besides the user's metadata.
@@ -49,7 +50,7 @@ const PUT_BYTES_MAX: u64 = 5 << 30;
 struct Unproven;
 
 pub struct Version<'a> {
-    pub import: &'a Import,
+    pub import: &'a Import<'a>,
     pub bucket: Bucket<'a>,
     pub entry: &'a Entry,
     pub origin: Origin,
@@ -57,8 +58,8 @@ pub struct Version<'a> {
 
 impl Version<'_> {
     /// Returns a request for this version in the source.
-    fn there(&self, method: Method) -> Call {
-        let call = self.key(method);
+    pub fn there(&self, method: Method) -> Call {
+        let call = Call::object(method, self.bucket.source, &self.entry.key);
         if self.bucket.has_versions { call.query("versionId", &self.entry.id) } else { call }
     }
 
@@ -67,7 +68,7 @@ impl Version<'_> {
     }
 
     /// Unlike `here`, it never means a null version that a program has written since.
-    fn imported(&self, method: Method) -> Call {
+    pub fn imported(&self, method: Method) -> Call {
         self.key(method).query("versionId", &self.origin.version.to_string())
     }
 
@@ -87,7 +88,7 @@ impl Version<'_> {
 
     /// `may_be_here`: with another ETag.
     pub async fn copy(&self, may_be_here: bool) -> Result<()> {
-        let Import { from, to, report, .. } = self.import;
+        let (Import { from, report, .. }, to) = (self.import, self.bucket.to);
         if may_be_here && to.headers(self.imported(Method::HEAD)).await.is_ok() {
             return self.follow().await;
         }
@@ -135,7 +136,7 @@ impl Version<'_> {
     }
 
     async fn copy_object(&self, etag: &str, head: &HeaderMap) -> Result<()> {
-        let tags = unless_missing(tags(&self.import.from, self.there(Method::GET)).await)?.unwrap_or_default();
+        let tags = self.tags_there().await?.unwrap_or_default();
         let begin = |method| self.with_headers(self.key(method), head, &tags);
         let proven = match etag::parse(etag).filter(|_| text(head, "x-amz-server-side-encryption") != Some("aws:kms")) {
             Some(ETag { parts: None, md5 }) if self.entry.bytes <= PUT_BYTES_MAX => {
@@ -144,16 +145,16 @@ impl Version<'_> {
             }
             Some(ETag { parts: Some(parts), md5 }) => {
                 let part = |number: u32| (self.read_there(Method::GET).query("partNumber", &number.to_string()), None);
-                self.in_parts(begin(Method::POST), (1..=parts.min(PARTS_MAX as u32)).map(part).collect(), Some(md5))
-                    .await
+                let by_number = (1..=parts.min(PARTS_MAX as u32)).map(part).collect();
+                let outcome = self.in_parts(begin(Method::POST), by_number, Some(md5)).await;
+                match likely_part_bytes(self.entry.bytes, parts) {
+                    Some(step) if outcome.as_ref().is_err_and(has_other_way) => {
+                        self.in_parts(begin(Method::POST), self.ranges(step), Some(md5)).await
+                    }
+                    _ => outcome,
+                }
             }
             _ => Err(Unproven.into()),
-        };
-        let has_other_way = |error: &anyhow::Error| {
-            let codes = ["BadDigest", "EntityTooSmall", "EntityTooLarge", "InvalidPartNumber", "InvalidPart"];
-            error.is::<Unproven>()
-                || codes.iter().any(|code| has_code(error, code))
-                || matches!(status_of(error), Some(416 | 501))
         };
         if !proven.as_ref().is_err_and(has_other_way) {
             return proven;
@@ -162,15 +163,11 @@ impl Version<'_> {
         if bytes <= step {
             self.pass_on(self.read_there(Method::GET), begin(Method::PUT), Some(bytes)).await?;
         } else {
-            let range = |number: u64| {
-                let (first, end) = (number * step, bytes.min((number + 1) * step));
-                (self.read_there(Method::GET).header("range", format!("bytes={first}-{}", end - 1)), Some(end - first))
-            };
-            self.in_parts(begin(Method::POST), (0..bytes.div_ceil(step)).map(range).collect(), None).await?;
+            self.in_parts(begin(Method::POST), self.ranges(step), None).await?;
         }
         let compared = self.has_same_bytes(self.imported(Method::GET)).await;
         if !matches!(compared, Ok(true)) {
-            self.import
+            self.bucket
                 .to
                 .bytes(self.imported(Method::DELETE))
                 .await
@@ -178,6 +175,15 @@ impl Version<'_> {
         }
         ensure!(compared?, "the source returns other bytes each time");
         Ok(())
+    }
+
+    /// Returns the reads of parts that have `step` bytes, except the last one.
+    fn ranges(&self, step: u64) -> Vec<(Call, Option<u64>)> {
+        let range = |number: u64| {
+            let (first, end) = (number * step, self.entry.bytes.min((number + 1) * step));
+            (self.read_there(Method::GET).header("range", format!("bytes={first}-{}", end - 1)), Some(end - first))
+        };
+        (0..self.entry.bytes.div_ceil(step)).map(range).collect()
     }
 
     fn with_headers(&self, mut call: Call, head: &HeaderMap, tags: &Pairs) -> Call {
@@ -207,7 +213,7 @@ impl Version<'_> {
                 || self.entry.etag.as_ref().is_some_and(|etag| etag.ends_with("-1"));
             ensure!(expected_bytes.is_some() || is_part, Unproven);
             let written =
-                self.import.to.send(write.clone().header("content-length", bytes.to_string()), Some(body)).await?;
+                self.bucket.to.send(write.clone().header("content-length", bytes.to_string()), Some(body)).await?;
             Ok((bytes, text(written.headers(), "etag").unwrap_or("").to_owned()))
         })
         .await
@@ -215,7 +221,7 @@ impl Version<'_> {
 
     /// `reads`: one for each part, with its size if that is known. `proof`: the MD5 of their MD5s.
     async fn in_parts(&self, begin: Call, reads: Vec<(Call, Option<u64>)>, proof: Option<[u8; 16]>) -> Result<()> {
-        let to = &self.import.to;
+        let to = self.bucket.to;
         self.abort_earlier_uploads().await?;
         let begun = to.document(begin.query("uploads", "")).await?;
         let of_upload = |method| self.key(method).query("uploadId", begun.text("UploadId").unwrap_or(""));
@@ -249,7 +255,7 @@ impl Version<'_> {
 
     /// A run that was ended has left its parts, which count for the quota.
     async fn abort_earlier_uploads(&self) -> Result<()> {
-        let (to, key) = (&self.import.to, &self.entry.key);
+        let (to, key) = (self.bucket.to, &self.entry.key);
         let uploads =
             to.document(Call::bucket(Method::GET, self.bucket.name).query("uploads", "").query("prefix", key)).await?;
         for upload in
@@ -266,15 +272,29 @@ impl Version<'_> {
         let digest = async |store: &Store, read: Call| {
             repeated(self.entry.bytes, async || digest(store, store.send(read.clone(), None).await?).await).await
         };
-        let there = digest(&self.import.from, self.read_there(Method::GET));
-        let (there, here) = tokio::try_join!(there, digest(&self.import.to, here))?;
+        let there = digest(self.import.from, self.read_there(Method::GET));
+        let (there, here) = tokio::try_join!(there, digest(self.bucket.to, here))?;
         Ok(there == here)
     }
 
+    /// `None`: the source does not tell them.
+    async fn tags_there(&self) -> Result<Option<Pairs>> {
+        match unless_missing(self.import.from.bytes(self.there(Method::GET).query("tagging", "")).await)? {
+            // Ceph 16 cannot read the tags that it took at the beginning of an upload in parts.
+            Some(document) if document.is_empty() => {
+                let what = format!("{}/{}", self.bucket.source, self.entry.key);
+                self.import.report.note(&what, "the source cannot read its tags, which are left out");
+                Ok(None)
+            }
+            Some(document) => Ok(Some(tags_in(&xml_in(&document).context("the source sends its tags in no XML")?))),
+            None => Ok(None),
+        }
+    }
+
     async fn follow_tags(&self) -> Result<()> {
-        let Import { from, to, .. } = self.import;
-        let Some(wanted) = unless_missing(tags(from, self.there(Method::GET)).await)? else { return Ok(()) };
-        if wanted != tags(to, self.here(Method::GET)).await? {
+        let to = self.bucket.to;
+        let Some(wanted) = self.tags_there().await? else { return Ok(()) };
+        if wanted != tags_in(&to.document(self.here(Method::GET).query("tagging", "")).await?) {
             let write_tag = |xml: &mut XmlWriter, (name, value): &(String, String)| {
                 xml.nest("Tag", |xml| {
                     [("Key", name), ("Value", value)].iter().for_each(|(name, text)| xml.text(name, text))
@@ -293,7 +313,7 @@ impl Version<'_> {
         if !self.bucket.has_locks || self.entry.etag.is_none() {
             return Ok(());
         }
-        let Import { from, to, arguments, .. } = self.import;
+        let (Import { from, arguments, .. }, to) = (self.import, self.bucket.to);
         let (there, here) =
             tokio::try_join!(Lock::of(from, self.there(Method::GET)), Lock::of(to, self.here(Method::GET)))?;
         if there.retention != here.retention && (arguments.delete || there.retention > here.retention) {
@@ -337,13 +357,26 @@ impl Lock {
     }
 }
 
+fn has_other_way(error: &anyhow::Error) -> bool {
+    let codes = ["BadDigest", "EntityTooSmall", "EntityTooLarge", "InvalidPartNumber", "InvalidPart"];
+    error.is::<Unproven>()
+        || codes.iter().any(|code| has_code(error, code))
+        || matches!(status_of(error), Some(416 | 501))
+}
+
+/// Guesses the size of the parts, which Ceph 16 does not tell. Clients take whole MiB, most of them the defaults here.
+fn likely_part_bytes(bytes: u64, parts: u32) -> Option<u64> {
+    let parts = Some(u64::from(parts)).filter(|parts| (2..=PARTS_MAX).contains(parts))?;
+    let sizes = [8, 5, 16, 15, 64, 100, bytes.div_ceil(parts << 20).max(5)].map(|mib| mib << 20);
+    sizes.into_iter().find(|size| *size <= PUT_BYTES_MAX && bytes.div_ceil(*size) == parts)
+}
+
 fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }
 
 /// Returns them sorted.
-async fn tags(store: &Store, version: Call) -> Result<Pairs> {
-    let document = store.document(version.query("tagging", "")).await?;
+fn tags_in(document: &Element) -> Pairs {
     let tags = document.children("TagSet").flat_map(|set| set.children("Tag"));
     let mut tags: Pairs = tags
         .map(|tag| {
@@ -351,7 +384,7 @@ async fn tags(store: &Store, version: Call) -> Result<Pairs> {
         })
         .collect();
     tags.sort();
-    Ok(tags)
+    tags
 }
 
 async fn digest(store: &Store, response: Response<Incoming>) -> Result<[u8; 32]> {
