@@ -79,6 +79,23 @@ test('files come in, and are found by the beginning of their names', async () =>
   await ana.checkAccessibility('a bucket')
 })
 
+test('a new folder is entered, and what a program stores there shows after a refresh', async () => {
+  const { page } = ana
+  await ana.clicks('New folder')
+  await page.getByLabel('Folder name').fill('inbox')
+  await ana.clicks('Save')
+  await page.waitForSelector('text=Nothing here yet')
+  const { csrf } = await (await page.request.get(`${node.web}/console/session`)).json()
+  await page.request.post(`${node.web}/account/buckets/photos/upload?key=inbox/late.txt`, { data: 'x'.repeat(5000), headers: { 'X-Onggi-CSRF': csrf } })
+  await ana.clicks('Refresh')
+  await page.waitForSelector('text=Whole bucket: 5 kB keeps versions')
+  await page.getByText('late.txt', { exact: true }).click()
+  await page.waitForSelector('dialog >> text=s3://photos/inbox/late.txt')
+  await page.click('dialog >> [aria-label=Close]')
+  await ana.presses('Backspace')
+  await ana.sees('note.txt')
+})
+
 test('a large file is uploaded in pieces', async () => {
   const path = large('film.bin', 20)
   await ana.page.setInputFiles('input[data-role=files]', path)
@@ -229,6 +246,7 @@ test('every form knows again what it has set', async () => {
     ['Copies', 'Other bucket', 'photos'],
     ['Other websites (CORS)', 'Addresses of websites', 'https://a.example https://b.example'],
     ['Website', 'Show this bucket as a website', true],
+    ['Tags', 'Names and values', 'sum=1+1=2, team=web'],
     ['Lock', 'Lock new files for days', '1'],
   ]
   for (const [title, label, wish] of wishes) {
@@ -247,6 +265,7 @@ test('every form knows again what it has set', async () => {
     await page.reload()
     await field.waitFor()
     assert.equal(wish === true ? await field.isChecked() : await field.inputValue(), wish, title)
+    await page.getByRole('button', { name: `${title}: on`, exact: true }).waitFor()
   }
   await card('Copies').getByText('A bucket that allows locks cannot be copied by rules').waitFor()
 })
@@ -262,7 +281,7 @@ test('a full bucket goes when its name is typed', async () => {
   await page.getByLabel('To confirm, type the name of the bucket').fill('photos')
   await purge.click()
   await page.waitForSelector('text=The bucket photos was deleted.')
-  assert.equal(await page.locator('li:has-text("photos")').count(), 0)
+  assert.equal(await page.locator('main li:has-text("photos")').count(), 0)
 })
 
 for (const [device, options] of Object.entries({ phone: { viewport: { width: 390, height: 800 }, hasTouch: true, isMobile: true }, desk: { viewport: { width: 1440, height: 900 } } })) {
@@ -274,7 +293,8 @@ for (const [device, options] of Object.entries({ phone: { viewport: { width: 390
       assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${name} is wider than the screen`)
       await page.screenshot({ path: join(pictures, `${name} on a ${device}.png`) })
     }
-    await page.click('nav >> text=Buckets')
+    if (device === 'phone') await page.click('nav >> text=More')
+    await page.getByRole('link', { name: 'Buckets' }).click()
     await page.waitForSelector('text=scratch')
     await look('buckets')
     await page.click('text=scratch')

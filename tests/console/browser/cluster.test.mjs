@@ -16,6 +16,7 @@ stage(
   { disks: 4 },
 )
 after(() => second?.end())
+const total = (name, figure) => page.locator('dl div', { hasText: name }).getByText(figure, { exact: true }).waitFor()
 
 test('requests are traced as they happen, and the failed ones are kept', async () => {
   const { s3: endpoint } = await (await ana.page.request.get(`${node.web}/account`)).json()
@@ -53,6 +54,7 @@ test('a disk is drained, taken back, drained and removed', async () => {
   await page.click('nav >> text=Cluster')
   await page.waitForSelector('text=Any disk may fail.')
   await page.getByRole('meter', { name: 'Disk 4' }).waitFor()
+  await total('Disks working', '4 / 4')
   await root.checkAccessibility('the cluster')
   await root.clicks('Start a scrub')
   await answer('Drain Disk 4', 'Drain')
@@ -73,7 +75,12 @@ test('a machine joins with the command of the page, and is missed when it dies',
   second = await Node.start({ joining: { address, token } })
   const card = page.locator('section', { hasText: 'zone cellar' })
   await card.getByRole('meter').waitFor()
+  await card.getByText(/No scrub has ended yet|found no damage/).waitFor()
+  assert.equal(await card.getByRole('link', { name: 'Start a scrub' }).getAttribute('href'), `${second.web}/server/cluster`)
+  await total('Machines up', '2 / 2')
   await second.kill()
+  await total('Disks working', '3 / 4')
+  await page.waitForSelector('text=The sizes are those of 3 of 4 disks.')
   await card.getByText('This machine does not answer.').waitFor()
   await root.card('Alarms').getByText(/Urgent|Can wait/).first().waitFor()
 })

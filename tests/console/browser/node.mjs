@@ -17,8 +17,8 @@ export class Node {
   web = ''
 
   /** `joining`: the `address` and the `token` of a cluster. Without it, the server founds one. */
-  constructor({ disks = 1, joining } = {}) {
-    this.#options = { disks, joining }
+  constructor({ disks = 1, joining, settings = [] } = {}) {
+    this.#options = { disks, joining, settings }
   }
 
   static async start(options = {}) {
@@ -43,7 +43,8 @@ export class Node {
   /** Starts the server, with the same addresses as before if it is a restart. */
   async start() {
     const flags = Object.entries(this.#listen).flatMap(([name, address]) => [`--${name}-listen`, address])
-    const { disks, joining } = this.#options
+    const { disks, joining, settings } = this.#options
+    for (const setting of settings) flags.push('--set', setting)
     for (let disk = 2; disk <= disks; disk++) flags.push('--data-dir', `${this.#data}-${disk}`)
     if (joining) flags.push('--join', joining.address, '--join-token', joining.token)
     const log = openSync(this.#log, 'a')

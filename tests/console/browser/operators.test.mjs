@@ -1,8 +1,11 @@
 // Tests administration: root signs in with the secret of its access key, creates a user and sees the state of the
 // server. Users create a key for S3, and a password for a phone.
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import { mkdirSync } from 'node:fs'
+import { createServer } from 'node:http'
 import { join } from 'node:path'
+import { json } from 'node:stream/consumers'
 import { test } from 'node:test'
 import { scanned } from './camera.mjs'
 import { rootPassword } from './node.mjs'
@@ -13,7 +16,7 @@ const pictures = join(process.env.ONGGI_BROWSER_MODULES, 'looks')
 mkdirSync(pictures, { recursive: true })
 const eve = { name: 'eve', password: 'a third kiln in the rain' }
 let node, browser, ana
-stage((set) => ({ node, browser, ana } = set))
+stage((set) => ({ node, browser, ana } = set), { settings: ['notifications.allowed_networks=127.0.0.0/8'] })
 
 test('only admins see the page of the server', async () => {
   assert.equal(await ana.page.locator('nav >> text=Server').count(), 0)
@@ -53,6 +56,49 @@ test('an admin takes somebody in, changes them, and lets them go', async () => {
   await page.waitForSelector('dialog >> text=eve has no files')
   await page.click('dialog >> button:text-is("Delete eve")')
   await page.waitForSelector('[aria-label="Edit eve"]', { state: 'detached' })
+  root.isContent()
+  await root.context.close()
+})
+
+test('an admin adds a target, and a user sends it the events of a bucket', async (context) => {
+  const root = await browser.person()
+  await root.signIn(node, { name: 'root', password: rootPassword })
+  await root.page.goto(`${node.web}/server`)
+  const receiver = createServer().listen(0, '127.0.0.1')
+  context.after(() => receiver.close().closeAllConnections())
+  await once(receiver, 'listening')
+  await root.page.getByLabel('Name of the target').fill('orders')
+  await root.page.getByLabel('Its address').fill(`http://127.0.0.1:${receiver.address().port}/`)
+  await root.clicks('Add target')
+  await root.page.waitForSelector('text=events waiting: 0')
+
+  const { page } = ana
+  await page.goto(`${node.web}/buckets`)
+  const { csrf } = await (await page.request.get(`${node.web}/console/session`)).json()
+  const post = (path, data) => page.request.post(`${node.web}/account/buckets${path}`, { data, headers: { 'X-Onggi-CSRF': csrf } })
+  await post('', { name: 'told', versioning: false, object_lock: false })
+  await page.goto(`${node.web}/buckets/told?settings`)
+  const card = ana.card('Events')
+  await card.getByLabel('Name of the target').fill('orders')
+  await card.getByLabel('A file is deleted').check()
+  await card.getByLabel('Only names that end with').fill('.jpg')
+  await card.getByRole('button', { name: 'Save', exact: true }).click()
+  await page.getByRole('button', { name: 'Events: on' }).waitFor()
+  assert.equal(await card.getByLabel('Only names that end with').inputValue(), '.jpg')
+  await ana.checkAccessibility('the events of a bucket')
+  const event = once(receiver, 'request')
+  for (const key of ['a.txt', 'b.jpg']) await post(`/told/upload?key=${key}`, 'x')
+  const [request, response] = await event
+  assert.equal((await json(request)).Key, 'told/b.jpg')
+  response.end()
+  await card.getByLabel('Name of the target').fill('')
+  await card.getByRole('button', { name: 'Save', exact: true }).click()
+  await page.getByRole('button', { name: 'Events', exact: true }).waitFor()
+  await page.request.delete(`${node.web}/account/buckets/told?with_objects=true`, { headers: { 'X-Onggi-CSRF': csrf } })
+
+  await root.clicks('Remove orders')
+  await root.clicks('Remove')
+  await root.page.waitForSelector('text=events waiting', { state: 'detached' })
   root.isContent()
   await root.context.close()
 })

@@ -59,6 +59,21 @@ export async function buckets(): Promise<Bucket[]> {
   return (await call<{ buckets: Bucket[] }>('GET', '/admin/v1/buckets')).buckets
 }
 
+/** A webhook that gets the events of buckets. */
+export interface Target {
+  name: string
+  url: string
+  waiting: number
+  dropped: number
+  problem: string | null
+}
+
+const TARGETS = '/admin/v1/notification-targets'
+export const targets = async () => (await call<{ targets: Target[] }>('GET', TARGETS)).targets
+/** Replaces the address and the token of a target that has this name. */
+export const addTarget = (target: { name: string; url: string; token?: string }) => call('POST', TARGETS, target)
+export const removeTarget = (name: string) => call('DELETE', `${TARGETS}/${encodeURIComponent(name)}`)
+
 interface Key {
   access_key: string
   description: string

@@ -50,7 +50,7 @@ export interface Deleted {
 }
 
 /** A setting, by its name in S3. */
-export type Setting = 'cors' | 'encryption' | 'lifecycle' | 'object-lock' | 'policy' | 'replication' | 'versioning' | 'website'
+export type Setting = 'cors' | 'encryption' | 'lifecycle' | 'notification' | 'object-lock' | 'policy' | 'replication' | 'tagging' | 'versioning' | 'website'
 
 const at = (bucket: string, rest = '') => `/account/buckets/${encodeURIComponent(bucket)}${rest}`
 const post = <T>(bucket: string, operation: string, body: unknown, signal?: AbortSignal) =>

@@ -12,10 +12,13 @@
   import FolderBar from '../folder/FolderBar.svelte'
   import { COUNTED_MAX, Objects, Removal, bringBack, counted } from '../folder/objects.svelte'
   import { Selection } from '../folder/selection.svelte'
+  import { marksOf } from '../panels/marks'
+  import NameDialog from '../panels/NameDialog.svelte'
   import ObjectPanel from '../panels/ObjectPanel.svelte'
   import Button from '../ui/Button.svelte'
   import Dialog from '../ui/Dialog.svelte'
   import Icon from '../ui/Icon.svelte'
+  import IconButton from '../ui/IconButton.svelte'
   import Jar from '../ui/Jar.svelte'
   import { intoBucket } from '../upload/door'
   import { foundInPicker } from '../upload/dropped'
@@ -23,7 +26,7 @@
   import { receive } from '../upload/receive'
   import { tray } from '../upload/tray.svelte'
   import { inWords } from '../words/errors'
-  import { t, type Word } from '../words/words'
+  import { bytes, t, type Word } from '../words/words'
 
   const { user, name, folder }: { user: string; name: string; folder: string } = $props()
   /** Pause after typing, before the server is asked. */
@@ -34,6 +37,7 @@
   let bucket = $state.raw<api.Bucket | null>(null)
   let begins = $state('')
   let deleted = $state(false)
+  let naming = $state(false)
   let shown = $state.raw<api.ObjectVersion | null>(null)
   let removal = $state.raw<Removal | null>(null)
   /** What is about to be deleted for ever, and how many objects that is once they are counted. */
@@ -57,13 +61,14 @@
     })),
   ])
 
-  $effect(() => {
-    const asked = name
-    void attempt(async () => {
-      const found = (await api.buckets()).find((one) => one.name === asked)
-      if (asked === name) bucket = found ?? null
-    })
-  })
+  async function loadBucket(asked: string) {
+    const found = (await api.buckets()).find((one) => one.name === asked)
+    if (asked === name) bucket = found ?? null
+  }
+  /** If the server does not answer, the list says so. */
+  const refresh = () => Promise.allSettled([objects.refresh(), loadBucket(name)])
+
+  $effect(() => void attempt(() => loadBucket(name)))
   $effect(() => {
     void [name, folder]
     untrack(() => {
@@ -85,7 +90,7 @@
   let wasActive = false
   $effect(() => {
     const isActive = tray.active > 0
-    if (wasActive && !isActive) untrack(() => void objects.refresh())
+    if (wasActive && !isActive) untrack(() => void refresh())
     wasActive = isActive
   })
 
@@ -150,7 +155,7 @@
 
   async function changed() {
     selection.clear()
-    await objects.refresh()
+    await refresh()
   }
 
   function key(event: KeyboardEvent, entries: Entry[]) {
@@ -169,6 +174,14 @@
     await attempt(() => tray.add(target, found, door))
   }
 
+  /** S3 has no folders of its own, so nothing is stored yet. */
+  function enter(typed: string) {
+    const path = typed.split('/').filter(Boolean).join('/')
+    if (!path) return
+    router.go(bucketAddress(name, `${folder}${path}/`))
+    toasts.say(t('objects_new_folder'))
+  }
+
   function problemOf(error: unknown): string {
     const isRefused = error instanceof ApiError && [403, 404].includes(error.status)
     return isRefused ? t(bucket ? 'bucket_denied' : 'bucket_foreign') : inWords(error)
@@ -180,6 +193,10 @@
 <h1 class="only-read-aloud">{title}</h1>
 <FolderBar chosen={chosen.length} {items} {steps}>
   <input type="search" aria-label={t('objects_begin')} placeholder={t('objects_begin_short')} bind:value={begins} />
+  <span class="icons">
+    <IconButton icon="retry" label={t('objects_refresh')} onclick={refresh} />
+    <IconButton icon="plus" label={t('new_folder')} onclick={() => (naming = true)} />
+  </span>
   {#if keepsVersions || bucket?.versioning === 'suspended'}
     <Button aria-pressed={deleted} onclick={() => (deleted = !deleted)}><Icon name="history" size={18} />{@render word(deleted ? 'objects_hide_deleted' : 'objects_show_deleted')}</Button>
   {/if}
@@ -224,11 +241,15 @@
     <Button onclick={() => removal?.stop()}>{t('stop')}</Button>
   {:else if objects.entries}
     {t(objects.hasMore ? 'entries_first' : 'entries', { count: entries.length })}
+    {#if bucket}
+      <span class="whole">{t('bucket_whole', { size: bytes(bucket.bytes) })}{#each marksOf(bucket) as mark (mark)}{' '}<em>{mark}</em>{/each}</span>
+    {/if}
   {/if}
 </p>
 
 <DropZone folder={target} name={title} {door} />
 
+{#if naming}<NameDialog title={t('new_folder')} label={t('new_folder_name')} submit={enter} close={() => (naming = false)} />{/if}
 {#if shown}
   <ObjectPanel bucket={name} object={shown} among={entries} close={() => (shown = null)} {changed} remove={(entry) => ((shown = null), void remove([entry]))} />
 {/if}
@@ -247,7 +268,7 @@
 
 <style>
   input[type='search'] {
-    width: 13rem;
+    width: 10rem;
     min-height: var(--target);
     padding: 0 var(--gap-3);
     background: var(--surface);
@@ -260,13 +281,31 @@
   }
   @media (max-width: 40rem) {
     input[type='search'] {
-      flex: 1 1 100%;
+      flex: 1 1 65%;
     }
   }
+  .icons {
+    display: flex;
+    margin-inline: calc(-1 * var(--gap-2));
+  }
   .foot {
+    display: flex;
+    flex-wrap: wrap;
+    align-items: center;
+    gap: 0 var(--gap-3);
     padding: var(--gap-2) var(--gap-1) 0;
     color: var(--ink-soft);
     font-size: var(--text-small);
+  }
+  .whole {
+    margin-inline-start: auto;
+  }
+  em {
+    padding: 0 var(--gap-2);
+    font-style: normal;
+    color: var(--clay-strong);
+    background: var(--clay-tint);
+    border-radius: var(--radius);
   }
   .problem {
     padding: var(--gap-3) var(--gap-4);

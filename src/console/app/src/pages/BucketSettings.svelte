@@ -10,6 +10,7 @@
   import { attempt } from '../folder/actions'
   import BucketQuota from '../panels/BucketQuota.svelte'
   import SettingCard from '../panels/SettingCard.svelte'
+  import SettingCards from '../panels/SettingCards.svelte'
   import * as settings from '../panels/settings'
   import Usage from '../panels/Usage.svelte'
   import Button from '../ui/Button.svelte'
@@ -38,7 +39,8 @@
   const isEmpty = $derived(bucket?.versions === 0 && bucket.bytes === 0)
 
   const limited = new Asked(async () => (await admin.buckets()).find((one) => one.name === name) ?? null)
-  if (untrack(() => isAdmin)) void limited.ask()
+  const targets = new Asked(admin.targets)
+  if (untrack(() => isAdmin)) void Promise.all([limited.ask(), targets.ask()])
 
   void load()
   function load() {
@@ -59,103 +61,129 @@
     <Button onclick={() => router.go(bucketAddress(name))}><Icon name="folder" size={18} />{t('bucket_files')}</Button>
   {/snippet}
   {#if bucket}
-    <SettingCard bucket={name} title={t('public_title')} text={t('public_text')} form={settings.publicAccess} changed={load}>
-      {#snippet children(values)}
-        <div>
-          <label><input type="checkbox" bind:checked={values.files} />{t('public_files')}</label>
-          <label><input type="checkbox" disabled={!values.files} bind:checked={values.names} />{t('public_names')}</label>
-        </div>
-      {/snippet}
-    </SettingCard>
-    <SettingCard
-      bucket={name}
-      title={t('versions')}
-      text={t('versions_text')}
-      form={settings.versions}
-      barrier={bucket.object_lock ? t('versions_of_locked') : ''}
-      changed={load}
-    >
-      {#snippet children(values)}<label><input type="checkbox" bind:checked={values.kept} />{t('bucket_keep_versions')}</label>{/snippet}
-    </SettingCard>
-    <SettingCard bucket={name} title={t('expiry_title')} text={t('expiry_text')} form={settings.expiry}>
-      {#snippet children(values)}
-        <div class="fields">
-          <Field label={t('expiry_days')} {...days} bind:value={values.days} />
-          {#if keepsVersions}<Field label={t('expiry_old_days')} {...days} bind:value={values.oldDays} />{/if}
-          <Field label={t('expiry_prefix')} {...asTyped} placeholder="logs/" bind:value={values.prefix} />
-        </div>
-      {/snippet}
-    </SettingCard>
-    <SettingCard
-      bucket={name}
-      title={t('lock_title')}
-      text={t('lock_text')}
-      form={settings.lock}
-      barrier={keepsVersions ? '' : t('lock_needs_versions')}
-      changed={load}
-    >
-      {#snippet children(values)}
-        <div class="fields">
-          <Field label={t('lock_days')} {...days} required={!bucket?.object_lock} bind:value={values.days} />
-          <Choice label={t('lock_mode')} options={modes} bind:value={values.mode} />
-        </div>
-      {/snippet}
-    </SettingCard>
-    <SettingCard bucket={name} title={t('encryption_title')} text={t('encryption_text')} form={settings.encryption}>
-      {#snippet children(values)}
-        <label><input type="checkbox" bind:checked={values.on} />{t('encryption_on')}</label>
-        {#if values.on}
-          <div class="fields"><Field label={t('encryption_key')} {...asTyped} bind:value={values.key} /></div>
-        {/if}
-      {/snippet}
-    </SettingCard>
-    <SettingCard
-      bucket={name}
-      title={t('copies_title')}
-      text={t('copies_text')}
-      form={settings.copies}
-      barrier={bucket.object_lock ? t('copies_of_locked') : keepsVersions ? '' : t('copies_need_versions')}
-    >
-      {#snippet children(values)}
-        <div class="fields">
-          <Field label={t('copies_bucket')} {...asTyped} bind:value={values.bucket} />
-          <Field label={t('copies_region')} {...asTyped} bind:value={values.region} />
-        </div>
-        <label><input type="checkbox" bind:checked={values.existing} />{t('copies_existing')}</label>
-      {/snippet}
-    </SettingCard>
-    <SettingCard bucket={name} title={t('cors_title')} text={t('cors_text')} form={settings.cors}>
-      {#snippet children(values)}
-        <Field label={t('cors_origins')} {...asTyped} placeholder="https://www.example.com" bind:value={values.origins} />
-        <label><input type="checkbox" bind:checked={values.writes} />{t('cors_writes')}</label>
-      {/snippet}
-    </SettingCard>
-    <SettingCard bucket={name} title={t('website_title')} text={t('website_text')} form={settings.website}>
-      {#snippet children(values)}
-        <label><input type="checkbox" bind:checked={values.on} />{t('website_on')}</label>
-        {#if values.on}
-          <div class="fields">
-            <Field label={t('website_index')} {...asTyped} required bind:value={values.index} />
-            <Field label={t('website_error')} {...asTyped} placeholder="404.html" bind:value={values.error} />
+    <SettingCards>
+      <SettingCard bucket={name} title={t('public_title')} text={t('public_text')} form={settings.publicAccess} changed={load}>
+        {#snippet children(values)}
+          <div>
+            <label><input type="checkbox" bind:checked={values.files} />{t('public_files')}</label>
+            <label><input type="checkbox" disabled={!values.files} bind:checked={values.names} />{t('public_names')}</label>
           </div>
-          {#if !bucket?.public}<p>{t('website_private')}</p>{/if}
-        {/if}
-      {/snippet}
-    </SettingCard>
-    <Card title={t('usage')}><Usage load={usage} bucket={name} /></Card>
-    {#if isAdmin}
-      <Card title={t('bucket_quota')}>
-        <Waiting answer={limited} />
-        {#if limited.value}<BucketQuota bucket={limited.value} changed={limited.ask} />{/if}
+        {/snippet}
+      </SettingCard>
+      <SettingCard
+        bucket={name}
+        title={t('versions')}
+        text={t('versions_text')}
+        form={settings.versions}
+        barrier={bucket.object_lock ? t('versions_of_locked') : ''}
+        changed={load}
+      >
+        {#snippet children(values)}<label><input type="checkbox" bind:checked={values.kept} />{t('bucket_keep_versions')}</label>{/snippet}
+      </SettingCard>
+      <SettingCard bucket={name} title={t('expiry_title')} text={t('expiry_text')} form={settings.expiry}>
+        {#snippet children(values)}
+          <div class="fields">
+            <Field label={t('expiry_days')} {...days} bind:value={values.days} />
+            {#if keepsVersions}<Field label={t('expiry_old_days')} {...days} bind:value={values.oldDays} />{/if}
+            <Field label={t('expiry_prefix')} {...asTyped} placeholder="logs/" bind:value={values.prefix} />
+          </div>
+        {/snippet}
+      </SettingCard>
+      <SettingCard
+        bucket={name}
+        title={t('lock_title')}
+        text={t('lock_text')}
+        form={settings.lock}
+        barrier={keepsVersions ? '' : t('lock_needs_versions')}
+        changed={load}
+      >
+        {#snippet children(values)}
+          <div class="fields">
+            <Field label={t('lock_days')} {...days} required={!bucket?.object_lock} bind:value={values.days} />
+            <Choice label={t('lock_mode')} options={modes} bind:value={values.mode} />
+          </div>
+        {/snippet}
+      </SettingCard>
+      <SettingCard bucket={name} title={t('encryption_title')} text={t('encryption_text')} form={settings.encryption}>
+        {#snippet children(values)}
+          <label><input type="checkbox" bind:checked={values.on} />{t('encryption_on')}</label>
+          {#if values.on}
+            <div class="fields"><Field label={t('encryption_key')} {...asTyped} bind:value={values.key} /></div>
+          {/if}
+        {/snippet}
+      </SettingCard>
+      <SettingCard
+        bucket={name}
+        title={t('copies_title')}
+        text={t('copies_text')}
+        form={settings.copies}
+        barrier={bucket.object_lock ? t('copies_of_locked') : keepsVersions ? '' : t('copies_need_versions')}
+      >
+        {#snippet children(values)}
+          <div class="fields">
+            <Field label={t('copies_bucket')} {...asTyped} bind:value={values.bucket} />
+            <Field label={t('copies_region')} {...asTyped} bind:value={values.region} />
+          </div>
+          <label><input type="checkbox" bind:checked={values.existing} />{t('copies_existing')}</label>
+        {/snippet}
+      </SettingCard>
+      <SettingCard bucket={name} title={t('events_title')} text={t('events_text')} form={settings.events}>
+        {#snippet children(values)}
+          <Field label={t('events_target')} {...asTyped} list="targets" bind:value={values.target} />
+          <datalist id="targets">
+            {#each targets.value ?? [] as target (target.name)}<option value={target.name}>{target.url}</option>{/each}
+          </datalist>
+          {#if values.target}
+            <div>
+              {#each settings.eventKinds as kind (kind)}
+                <label><input type="checkbox" bind:checked={values[kind]} />{t(`events_${kind}`)}</label>
+              {/each}
+            </div>
+            <div class="fields">
+              <Field label={t('expiry_prefix')} {...asTyped} placeholder="inbox/" bind:value={values.prefix} />
+              <Field label={t('events_suffix')} {...asTyped} placeholder=".jpg" bind:value={values.suffix} />
+            </div>
+          {/if}
+        {/snippet}
+      </SettingCard>
+      <SettingCard bucket={name} title={t('cors_title')} text={t('cors_text')} form={settings.cors}>
+        {#snippet children(values)}
+          <Field label={t('cors_origins')} {...asTyped} placeholder="https://www.example.com" bind:value={values.origins} />
+          <label><input type="checkbox" bind:checked={values.writes} />{t('cors_writes')}</label>
+        {/snippet}
+      </SettingCard>
+      <SettingCard bucket={name} title={t('website_title')} text={t('website_text')} form={settings.website}>
+        {#snippet children(values)}
+          <label><input type="checkbox" bind:checked={values.on} />{t('website_on')}</label>
+          {#if values.on}
+            <div class="fields">
+              <Field label={t('website_index')} {...asTyped} required bind:value={values.index} />
+              <Field label={t('website_error')} {...asTyped} placeholder="404.html" bind:value={values.error} />
+            </div>
+            {#if !bucket?.public}<p>{t('website_private')}</p>{/if}
+          {/if}
+        {/snippet}
+      </SettingCard>
+      <SettingCard bucket={name} title={t('object_tags')} text={t('tags_text')} form={settings.tags}>
+        {#snippet children(values)}
+          <Field label={t('tags_pairs')} {...asTyped} placeholder="team=web, stage=test" bind:value={values.pairs} />
+        {/snippet}
+      </SettingCard>
+      <Card title={t('usage')}><Usage load={usage} bucket={name} /></Card>
+      {#if isAdmin}
+        <Card title={t('bucket_quota')}>
+          <Waiting answer={limited} />
+          {#if limited.value}<BucketQuota bucket={limited.value} changed={limited.ask} />{/if}
+        </Card>
+      {/if}
+      <Card title={t('bucket_delete')}>
+        <p>{isEmpty ? t('bucket_delete_empty') : t('bucket_delete_text', { count: bucket.objects, size: bytes(bucket.bytes) })}</p>
+        <ShortForm submit={remove}>
+          {#if !isEmpty}<Field label={t('bucket_delete_name')} autocomplete="off" spellcheck={false} bind:value={typed} />{/if}
+          <Button type="submit" danger disabled={!isEmpty && typed !== name}>{t('purge')}</Button>
+        </ShortForm>
       </Card>
-    {/if}
-    <Card title={t('bucket_delete')}>
-      <p>{isEmpty ? t('bucket_delete_empty') : t('bucket_delete_text', { count: bucket.objects, size: bytes(bucket.bytes) })}</p>
-      <ShortForm submit={remove}>
-        {#if !isEmpty}<Field label={t('bucket_delete_name')} autocomplete="off" spellcheck={false} bind:value={typed} />{/if}
-        <Button type="submit" danger disabled={!isEmpty && typed !== name}>{t('purge')}</Button>
-      </ShortForm>
-    </Card>
+    </SettingCards>
   {:else if bucket === null}
     <p role="alert">{t('bucket_foreign')}</p>
   {:else}

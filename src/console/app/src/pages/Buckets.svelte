@@ -5,6 +5,7 @@
   import { bucketAddress, router } from '../app/route.svelte'
   import { attempt } from '../folder/actions'
   import { isBucketName } from '../panels/limits'
+  import { marksOf } from '../panels/marks'
   import Usage from '../panels/Usage.svelte'
   import Button from '../ui/Button.svelte'
   import Card from '../ui/Card.svelte'
@@ -14,7 +15,7 @@
   import Page from '../ui/Page.svelte'
   import Row from '../ui/Row.svelte'
   import { inWords } from '../words/errors'
-  import { bytes, t } from '../words/words'
+  import { bytes, shortDate, t } from '../words/words'
 
   /** From this number on, there is a field to find one. */
   const MANY = 12
@@ -48,12 +49,6 @@
     const made = await attempt(async () => (await api.createBucket(wish), true))
     if (made) router.go(bucketAddress(wish.name))
   }
-
-  const marks = ({ public: isPublic, object_lock, versioning }: api.Bucket) => [
-    ...(isPublic ? [t('bucket_public')] : []),
-    ...(object_lock ? [t('bucket_locked')] : versioning === 'enabled' ? [t('bucket_versions')] : []),
-    ...(versioning === 'revisions' ? [t('bucket_drive')] : []),
-  ]
 </script>
 
 <Page title={t('nav_buckets')}>
@@ -77,8 +72,8 @@
           <Row
             name={bucket.name}
             address={bucket.versioning === 'revisions' ? '/drive' : bucketAddress(bucket.name)}
-            marks={marks(bucket)}
-            note="{t('server_objects', { count: bucket.objects })} · {bytes(bucket.bytes)}"
+            marks={marksOf(bucket)}
+            note="{t('server_objects', { count: bucket.objects })} · {bytes(bucket.bytes)} · {t('bucket_created', { date: shortDate(bucket.created) })}"
           />
         {:else}
           <li>{t('buckets_not_found', { name: filter })}</li>

@@ -6,6 +6,7 @@
   import Cluster from '../server/Cluster.svelte'
   import { safetyOf, troublesOf } from '../server/health'
   import Requests from '../server/Requests.svelte'
+  import Targets from '../server/Targets.svelte'
   import Users from '../server/Users.svelte'
   import Notice from '../ui/Notice.svelte'
   import Page from '../ui/Page.svelte'
@@ -44,6 +45,7 @@
       <p>{safetyOf(status.safety)}</p>
     {/if}
     <Users />
+    <Targets />
   {/if}
 </Page>
 

@@ -14,7 +14,7 @@
   import Dialog from '../ui/Dialog.svelte'
   import Icon from '../ui/Icon.svelte'
   import IconButton from '../ui/IconButton.svelte'
-  import { bytes, dateTime, t } from '../words/words'
+  import { bytes, dateTime, harmless, t } from '../words/words'
   import Preview from './Preview.svelte'
 
   interface Props {
@@ -48,6 +48,10 @@
 
   const head = $derived(versions[0] ?? object)
   const facts = $derived([head.media_type, bytes(head.size), dateTime(head.modified)])
+  const details = $derived<[string, string][]>([
+    [t('object_address'), `s3://${bucket}/${key}`],
+    ...(head.version === 'null' ? [] : [[t('object_version'), head.version] as [string, string]]),
+  ])
 
   void load()
   async function load(before?: string) {
@@ -121,6 +125,17 @@
       {/if}
     </section>
   {/if}
+  <section>
+    <h3>{t('object_details')}</h3>
+    <dl>
+      {#each details as [term, value] (term)}
+        <div>
+          <dt class="soft">{term}</dt>
+          <dd>{harmless(value)}<IconButton icon="copy" label="{t('copy_text')}: {term}" onclick={() => copyText(value)} /></dd>
+        </div>
+      {/each}
+    </dl>
+  </section>
   {#if versions.length > 1}
     <section>
       <h3>{t('versions')}</h3>
@@ -174,6 +189,17 @@
   .soft {
     font-size: var(--text-small);
     color: var(--ink-soft);
+    overflow-wrap: anywhere;
+  }
+  dl,
+  dd {
+    margin: 0;
+  }
+  dd {
+    display: flex;
+    align-items: center;
+    justify-content: space-between;
+    font: var(--text-small) var(--font-mono);
     overflow-wrap: anywhere;
   }
   .lock {

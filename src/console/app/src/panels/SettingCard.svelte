@@ -1,12 +1,14 @@
 <!-- One setting of a bucket: what it does, a form for it, and its S3 document for everything that the form cannot say. -->
 <script lang="ts" generics="T extends object">
-  import type { Snippet } from 'svelte'
+  import { onMount, untrack, type Snippet } from 'svelte'
   import * as api from '../api/buckets'
   import { toasts } from '../app/toasts.svelte'
   import { attempt } from '../folder/actions'
   import Button from '../ui/Button.svelte'
   import Card from '../ui/Card.svelte'
   import { t } from '../words/words'
+  import { isSame } from './limits'
+  import { listedCards, type Listed } from './SettingCards.svelte'
   import { chosenIn, type Form } from './settings'
 
   interface Props {
@@ -25,6 +27,9 @@
   /** `null` until the first answer. */
   let document = $state<string | null>(null)
   let values = $state<T | null>(null)
+  const listed = $state<Listed>({ title: untrack(() => title) })
+  const cards = listedCards()
+  onMount(() => void cards.push(listed))
 
   void load()
   async function load() {
@@ -32,6 +37,7 @@
       const found = await api.setting(bucket, form.setting)
       document = found
       values = chosenIn(form, found, bucket)
+      listed.isOn = !isSame(values, form.blank)
     })
   }
 
@@ -48,26 +54,28 @@
   }
 </script>
 
-<Card {title}>
-  <p>{text}</p>
-  {#if barrier}
-    <p class="barrier">{barrier}</p>
-  {:else if document !== null}
-    {#if values}
-      <form {onsubmit}>
-        {@render children(values)}
-        <div><Button type="submit">{t('save')}</Button></div>
-      </form>
-    {:else}
-      <p class="barrier">{t('setting_custom')}</p>
+<div tabindex="-1" bind:this={listed.element}>
+  <Card {title}>
+    <p>{text}</p>
+    {#if barrier}
+      <p class="barrier">{barrier}</p>
+    {:else if document !== null}
+      {#if values}
+        <form {onsubmit}>
+          {@render children(values)}
+          <div><Button type="submit">{t('save')}</Button></div>
+        </form>
+      {:else}
+        <p class="barrier">{t('setting_custom')}</p>
+      {/if}
+      <details>
+        <summary>{t('setting_advanced')}</summary>
+        <textarea aria-label={t('setting_document', { title })} rows="8" spellcheck="false" bind:value={document}></textarea>
+        <Button onclick={() => save(document?.trim() ?? '')}>{t('setting_save_document')}</Button>
+      </details>
     {/if}
-    <details>
-      <summary>{t('setting_advanced')}</summary>
-      <textarea aria-label={t('setting_document', { title })} rows="8" spellcheck="false" bind:value={document}></textarea>
-      <Button onclick={() => save(document?.trim() ?? '')}>{t('setting_save_document')}</Button>
-    </details>
-  {/if}
-</Card>
+  </Card>
+</div>
 
 <style>
   form,

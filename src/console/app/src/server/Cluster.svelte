@@ -11,6 +11,7 @@
   import { machinesOf, newestRelease, safetyOf, troublesOf } from './health'
   import Machine from './Machine.svelte'
   import Moves from './Moves.svelte'
+  import Totals from './Totals.svelte'
 
   const { overview, everyMs }: { overview: Asked<{ cluster: api.Cluster; status: api.Status }>; everyMs: number } = $props()
   // Asked separately, because a machine that is away delays this answer.
@@ -41,6 +42,7 @@
     <p class={{ safe: status.safety.disks_may_fail > 0 }}>{safetyOf(status.safety)}</p>
     <Button weight="main" onclick={() => (adding = true)}>{t('machine_add')}</Button>
   </div>
+  <Totals {machines} />
   <Card title={t('alarms')}>
     {#each troubles as { text, isUrgent, machines: ids } (text)}
       <Notice tone={isUrgent ? 'bad' : 'warn'}>

@@ -94,8 +94,9 @@
       {:else if scrub.finished_ms > 0}
         <p>{t(scrub.errors > 0 ? 'scrub_damage' : 'scrub_clean', { date: dateTime(scrub.finished_ms), count: scrub.errors })}</p>
       {:else}
-        <p>{t(machine.isHere ? 'scrub_text' : 'scrub_elsewhere')}</p>
+        <p>{t('scrub_never')} {machine.isHere ? t('scrub_text') : ''}</p>
       {/if}
+      {#if !machine.isHere && !scrub.running}<a href="https://{nodes[0].web_address}/server/cluster">{t('scrub_elsewhere')}</a>{/if}
     </div>
   {/if}
   <div class="buttons">

@@ -55,6 +55,7 @@
   const bucketsFound = $derived(buckets.filter(({ name, owner }) => isFound(name, owner)).sort(inOrder))
   const user = $derived(users.find(({ name }) => name === edited))
   const bucket = $derived(buckets.find(({ name }) => name === opened))
+  const sum = (of: (bucket: admin.Bucket) => number) => buckets.reduce((all, bucket) => all + of(bucket), 0)
   const bucketsOf = (user: admin.User) => buckets.filter(({ owner }) => owner === user.name)
 
   function used({ bytes: size, quota_bytes: limit, growth_bytes: growth }: Sized): string {
@@ -88,6 +89,7 @@
     {@render more(usersFound)}
   </Card>
   <Card title={t('server_buckets')}>
+    <p>{t('server_totals', { buckets: buckets.length, objects: sum(({ objects }) => objects), size: bytes(sum((one) => one.bytes)) })}</p>
     <ul>
       {#each bucketsFound.slice(0, SHOWN_MAX) as bucket (bucket.name)}
         <Row name={bucket.name} note="{bucket.owner} · {t('server_objects', { count: bucket.objects })} · {used(bucket)}">
