@@ -2,7 +2,7 @@
 //! 100-continue`), because it is refused or the body does not matter.
 //! Owns: whether the connection stays open. A small body that is on its way is read and discarded, and the connection
 //! is reused; otherwise the response announces that the connection closes. How long, and how much, is read and
-//! discarded before the close.
+//! discarded before the close, or before the reset of a stream of HTTP/2.
 //! Does not own: the interim `100 Continue` (hyper sends it when the body is first read).
 //! Invariant: a connection is never reused if it is unknown whether a body follows. hyper would try one more read for a
 //! small body, could mistake the start of the client's next request for it, and closes silently if it finds only a
@@ -15,8 +15,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONNECTION, EXPECT};
-use http::{HeaderValue, Request, Response, Version};
+use http::header::{AUTHORIZATION, CONNECTION, EXPECT};
+use http::{HeaderValue, Request, Response, StatusCode, Version};
 use http_body_util::BodyExt;
 use http_body_util::combinators::BoxBody;
 use hyper::body::{Body, Frame, SizeHint};
@@ -40,6 +40,9 @@ pub struct UnreadBody<B> {
     left: Option<SharedBody<B>>,
     /// The client sends the body only after `100 Continue`, which a refusal does not send.
     is_held_back: bool,
+    /// HTTP/2 resets the stream of a refused request and keeps the connection.
+    is_stream: bool,
+    is_anonymous: bool,
 }
 
 type SharedBody<B> = Arc<Mutex<Option<B>>>;
@@ -49,14 +52,18 @@ where
     B: Body<Data = Bytes, Error: Into<BoxError>> + Send + Sync + Unpin + 'static,
 {
     pub fn of(request: Request<B>) -> (Request<RequestBody>, Self) {
-        // HTTP/2 resets the stream of a refused request and keeps the connection.
-        let one_request_at_a_time = request.version() <= Version::HTTP_11;
-        if !one_request_at_a_time || request.body().is_end_stream() {
+        let is_stream = request.version() > Version::HTTP_11;
+        if request.body().is_end_stream() {
             let request = request.map(|body| body.map_err(Into::into).boxed());
-            return (request, Self { left: None, is_held_back: false });
+            return (request, Self { left: None, is_held_back: false, is_stream, is_anonymous: false });
         }
-        let home = SharedBody::default();
-        let unread = Self { left: Some(home.clone()), is_held_back: request.headers().contains_key(EXPECT) };
+        let (home, is_anonymous) = (SharedBody::default(), !request.headers().contains_key(AUTHORIZATION));
+        let unread = Self {
+            left: Some(home.clone()),
+            is_held_back: request.headers().contains_key(EXPECT),
+            is_stream,
+            is_anonymous,
+        };
         let lend = |body| ReturnedBody { body: Some(body), home }.map_err(Into::into).boxed();
         (request.map(lend), unread)
     }
@@ -64,6 +71,21 @@ where
     pub async fn settle<R>(self, response: &mut Response<R>) {
         let Some(home) = self.left else { return };
         let left = home.lock().take();
+        if self.is_stream {
+            let is_refused = response.status().as_u16() >= 400;
+            match left.filter(|body| is_refused && !body.is_end_stream()) {
+                // A client that is asked for its password may finish this request first. If the response comes earlier,
+                // curl 7 waits for ever unless the stream is reset with it.
+                Some(body) if self.is_anonymous && response.status() == StatusCode::UNAUTHORIZED => {
+                    if !self.is_held_back && body.size_hint().lower() <= LINGER_BYTES_MAX as u64 {
+                        linger_on_stream(body).await;
+                    }
+                }
+                Some(body) => drop(tokio::spawn(linger_on_stream(body))),
+                None => {}
+            }
+            return;
+        }
         let is_read = match left {
             Some(body) if body.is_end_stream() => true,
             // An API that knows the length of the content may succeed before it has read the last, empty chunk.
@@ -137,6 +159,22 @@ impl<B> Drop for ReturnedBody<B> {
 const LINGER_MAX: Duration = Duration::from_secs(10);
 /// More than clients have in flight when they receive the response. A longer body is cut off.
 const LINGER_BYTES_MAX: usize = 16 << 20;
+
+/// Clients stop sending within a round trip, or never. Meanwhile the stream counts against the connection's limit.
+const STREAM_LINGER_MAX: Duration = Duration::from_secs(2);
+
+/// Dropping the body resets its stream. RFC 9113 §8.1 allows that after the response, but curl before version 8 then
+/// reports an error in place of the response.
+async fn linger_on_stream<B: Body<Data = Bytes> + Unpin>(mut body: B) {
+    let all = async {
+        let mut bytes = 0;
+        while bytes <= LINGER_BYTES_MAX {
+            let Some(Ok(frame)) = body.frame().await else { return };
+            bytes += frame.data_ref().map_or(0, Bytes::len);
+        }
+    };
+    let _ = tokio::time::timeout(STREAM_LINGER_MAX, all).await;
+}
 
 pub struct Linger {
     end: Pin<Box<Sleep>>,
