@@ -14,7 +14,7 @@ use futures::{StreamExt, TryStreamExt, future, stream};
 use parking_lot::Mutex;
 use rawzip::extra_fields::ExtraFieldId;
 use rawzip::time::UtcDateTime;
-use rawzip::{DataDescriptorOutput, Header, ZipArchiveWriter, ZipEntryWriter};
+use rawzip::{CompressionMethod, DataDescriptorOutput, Header, ZipArchiveWriter, ZipEntryWriter};
 use tokio::sync::mpsc;
 
 use crate::services::BoxError;
@@ -47,14 +47,14 @@ pub fn length(name: &str, folder: &WholeFolder) -> Result<u64> {
             archive.add_folder(&member.path, member.modified_ms)?;
             continue;
         };
-        let mut entry = archive.begin_file(member)?;
+        let mut entry = archive.begin_file(member, file.bytes)?;
         let mut missing = file.bytes;
         while missing > 0 {
             let take = missing.min(ZEROS.len() as u64);
-            entry.write_all(&ZEROS[..take as usize])?;
+            entry.write(&ZEROS[..take as usize])?;
             missing -= take;
         }
-        entry.finish(DataDescriptorOutput::new(0, file.bytes))?;
+        entry.finish(0)?;
     }
     Ok(archive.writer.finish()?.0)
 }
@@ -97,15 +97,15 @@ async fn write(
             None => drive.read_fixed(&actor, file).await?,
         };
         let mut checksum = crc_fast::Digest::new(CrcAlgorithm::Crc32IsoHdlc);
-        let mut entry = archive.begin_file(&member)?;
+        let mut entry = archive.begin_file(&member, file.bytes)?;
         while let Some(piece) = pieces.try_next().await? {
             for piece in piece.chunks(PIECE_BYTES) {
                 checksum.update(piece);
-                entry.write_all(piece)?;
+                entry.write(piece)?;
                 outbox.send(&sender, PIECE_BYTES).await?;
             }
         }
-        entry.finish(DataDescriptorOutput::new(checksum.finalize() as u32, file.bytes))?;
+        entry.finish(checksum.finalize() as u32)?;
     }
     archive.writer.finish()?;
     outbox.send(&sender, 1).await
@@ -131,10 +131,16 @@ impl<W: Write> Archive<W> {
         Self { top: name.to_owned(), writer: ZipArchiveWriter::new(into) }
     }
 
+    /// Windows cannot unpack a name with a colon, and `rawzip` would drop all before it. It becomes the wide colon, as
+    /// with rclone.
+    fn path(&self, below: &str) -> String {
+        format!("{}/{below}", self.top).replace(':', "\u{ff1a}")
+    }
+
     /// `path`: empty for the top folder.
     fn add_folder(&mut self, path: &str, modified_ms: u64) -> Result<(), rawzip::Error> {
         let slash = if path.is_empty() { "" } else { "/" };
-        let path = format!("{}/{path}{slash}", self.top);
+        let path = self.path(path) + slash;
         let time = Time::new(modified_ms);
         self.writer
             .new_dir(&path)
@@ -145,11 +151,57 @@ impl<W: Write> Archive<W> {
         Ok(())
     }
 
-    fn begin_file(&mut self, member: &Member) -> Result<ZipEntryWriter<'_, W>, rawzip::Error> {
-        let path = format!("{}/{}", self.top, member.path);
+    fn begin_file(&mut self, member: &Member, bytes: u64) -> Result<Blocks<'_, W>> {
+        let path = self.path(&member.path);
         let time = Time::new(member.modified_ms);
         let file = self.writer.new_file(&path).unix_permissions(FILE_MODE).last_modified(time.date());
-        Ok(file.extra_field(ExtraFieldId::EXTENDED_TIMESTAMP, &time.field(), Header::LOCAL)?.start()?.0)
+        let file = file.compression_method(CompressionMethod::DEFLATE);
+        let entry = file.extra_field(ExtraFieldId::EXTENDED_TIMESTAMP, &time.field(), Header::LOCAL)?.start()?.0;
+        let mut blocks = Blocks { entry, bytes, unannounced: bytes, room: 0 };
+        blocks.begin()?;
+        Ok(blocks)
+    }
+}
+
+/// The contents of a file as uncompressed blocks of Deflate (RFC 1951 §3.2.4). The checksum is known only after the
+/// contents, and programs that read an archive from its start, like Java's, accept that only if the contents show where
+/// they end.
+struct Blocks<'a, W> {
+    entry: ZipEntryWriter<'a, W>,
+    bytes: u64,
+    /// Bytes of the file after the current block.
+    unannounced: u64,
+    /// Bytes that the current block still takes.
+    room: usize,
+}
+
+impl<W: Write> Blocks<'_, W> {
+    fn begin(&mut self) -> io::Result<()> {
+        let bytes = u16::try_from(self.unannounced).unwrap_or(u16::MAX);
+        self.unannounced -= u64::from(bytes);
+        self.room = bytes.into();
+        let ([low, high], is_last) = (bytes.to_le_bytes(), self.unannounced == 0);
+        self.entry.write_all(&[is_last.into(), low, high, !low, !high])
+    }
+
+    fn write(&mut self, mut bytes: &[u8]) -> Result<()> {
+        while !bytes.is_empty() {
+            match (self.room, self.unannounced) {
+                (0, 0) => return Err("a file is longer than its record says".into()),
+                (0, _) => self.begin()?,
+                _ => {}
+            }
+            let (now, rest) = bytes.split_at(bytes.len().min(self.room));
+            self.entry.write_all(now)?;
+            self.room -= now.len();
+            bytes = rest;
+        }
+        Ok(())
+    }
+
+    fn finish(self, crc32: u32) -> Result<()> {
+        self.entry.finish(DataDescriptorOutput::new(crc32, self.bytes))?;
+        Ok(())
     }
 }
 

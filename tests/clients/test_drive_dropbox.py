@@ -230,6 +230,12 @@ def test_a_folder_as_an_archive(sdk, client, tmp_path):
         assert getattr(refused.value.error.get_path(), is_expected)(), path
 
 
+def test_a_name_may_have_a_time(client):
+    path = "/backups/2026-12-26T08:30:00.tar"
+    assert client.files_upload(b"backup", path).path_display == path
+    assert client.files_download(path)[1].content == b"backup"
+
+
 def test_batches(sdk, client):
     folders = client.files_create_folder_batch(["/batch/a", "/batch/b", "/batch/<>"]).get_complete().entries
     assert [entry.is_success() for entry in folders] == [True, True, False]

@@ -2,9 +2,11 @@
 
 import datetime
 import os
+import struct
 import subprocess
 import unicodedata
 import zipfile
+import zlib
 from pathlib import Path
 
 import pytest
@@ -58,6 +60,25 @@ def download(ask, path, into: Path) -> Path:
     return into
 
 
+def read_from_the_start(archive: bytes) -> dict[str, bytes]:
+    """Reads files without the directory at the end, by the rules of Java's ZipInputStream."""
+    files, at = {}, 0
+    while archive.startswith(b"PK\3\4", at):
+        flags, method, name_bytes, extra_bytes = struct.unpack_from("<6xHH16xHH", archive, at)
+        name = archive[at + 30 : at + 30 + name_bytes].decode()
+        at += 30 + name_bytes + extra_bytes
+        if name.endswith("/"):
+            assert not flags & 8, "only deflated entries may have their sizes after them"
+            continue
+        assert method == zipfile.ZIP_DEFLATED
+        inflate = zlib.decompressobj(-15)
+        data = files[name] = inflate.decompress(memoryview(archive)[at:])
+        end = len(archive) - len(inflate.unused_data)
+        assert struct.unpack_from("<4xIII", archive, end) == (zlib.crc32(data), end - at, len(data))
+        at = end + 16
+    return files
+
+
 def test_every_size_and_name_comes_out_as_it_went_in(ask, put, tmp_path):
     expected = tmp_path / "expected" / "zip"
     files = {f"sizes/{size}": payload(size) for size in SIZES} | {f"names/{name}": name.encode() for name in AWKWARD_NAMES}
@@ -70,6 +91,7 @@ def test_every_size_and_name_comes_out_as_it_went_in(ask, put, tmp_path):
     ask("create_folder", {"path": "/zip/empty/inside"}).raise_for_status()
 
     archive = download(ask, "/zip", tmp_path / "zip.zip")
+    assert read_from_the_start(archive.read_bytes()) == {unicodedata.normalize("NFC", f"zip/{path}"): data for path, data in files.items()}
     with zipfile.ZipFile(archive) as opened:
         assert opened.testzip() is None
         assert "zip/empty/inside/" in opened.namelist()

@@ -1,5 +1,5 @@
 //! `POST` and `GET /files/download`: the contents of a file, or of one of its revisions.
-//! `/files/download_zip`: a folder with everything below it, as one ZIP archive.
+//! `/files/download_zip`: a folder with everything below it, or chosen entries of it, as one ZIP archive.
 //! Invariants: a file cannot act as one of our pages in a browser: its type is not guessed, and its scripts are
 //! sandboxed. Browsers must revalidate a cached copy before showing it: meanwhile the path may have another file, and
 //! the browser another user.
@@ -13,6 +13,7 @@ use http::header::{
 };
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
 use onggi_cluster::id::VersionId;
+use onggi_cluster::metadata::tree::TreePath;
 use serde::Deserialize;
 use utoipa::{IntoParams, ToSchema};
 
@@ -28,6 +29,7 @@ use crate::s3::range::{ByteRange, content_range};
 use crate::s3::timestamp::{http_date, parse_http_date};
 use crate::services::drive::DriveService;
 use crate::services::drive::actor::Actor;
+use crate::services::drive::name::relative_path;
 use crate::services::drive::revisions::StoredFile;
 use crate::services::drive::whole_folder::WholeFolder;
 use crate::services::{Error, ObjectBytes, RESOLVE_ATTEMPTS_MAX};
@@ -248,6 +250,39 @@ fn if_range_holds(headers: &HeaderMap, ours: &str) -> bool {
 
 /// The root folder has no name of its own.
 const ROOT_NAME: &str = "Drive";
+const CHOSEN_MAX: usize = 10_000;
+
+#[derive(Deserialize, ToSchema)]
+pub struct ZipRequest {
+    #[serde(flatten)]
+    entry: EntryReference,
+    #[serde(flatten)]
+    chosen: Chosen,
+}
+
+#[derive(Deserialize, IntoParams, ToSchema)]
+#[into_params(parameter_in = Query)]
+pub struct Chosen {
+    /// The entries to take, by their paths below the folder, like `a.txt` or `Sub/b.txt`. Default: all.
+    #[serde(default)]
+    #[param(required = false)]
+    only: Vec<String>,
+}
+
+impl Chosen {
+    /// In a query, the parameter is repeated for each entry.
+    pub fn of_query(uri: &Uri) -> Result<Self> {
+        let pairs: Vec<(String, String)> = request::query(uri)?;
+        Ok(Self { only: pairs.into_iter().filter(|(name, _)| name == "only").map(|(_, path)| path).collect() })
+    }
+
+    pub fn paths(&self) -> Result<Vec<TreePath>> {
+        if self.only.len() > CHOSEN_MAX {
+            return Err(DriveError::invalid(format!("`only` can name at most {CHOSEN_MAX} entries")));
+        }
+        self.only.iter().map(|path| Ok(relative_path(path)?)).collect()
+    }
+}
 
 /// Download a folder as a ZIP archive
 ///
@@ -255,7 +290,7 @@ const ROOT_NAME: &str = "Drive";
 /// entry as JSON. If a file cannot be read, the connection breaks off: an archive with all bytes of its
 /// `Content-Length` is complete.
 #[utoipa::path(
-    post, path = "/files/download_zip", tag = "entries", params(Root), request_body = EntryReference,
+    post, path = "/files/download_zip", tag = "entries", params(Root), request_body = ZipRequest,
     responses(
         (status = 200, description = "The archive.", content(("application/zip"))),
         (status = 409, description = "`not_a_folder`; `too_many_entries` with `limit`.", body = ErrorJson),
@@ -264,7 +299,7 @@ const ROOT_NAME: &str = "Drive";
 pub async fn download_zip(
     State(api): State<DriveApi>,
     OwnOrSharedDrive(actor): OwnOrSharedDrive,
-    Document(asked): Document<EntryReference>,
+    Document(asked): Document<ZipRequest>,
 ) -> Result<Response> {
     send_zip(&api, &actor, &asked).await
 }
@@ -273,7 +308,7 @@ pub async fn download_zip(
 ///
 /// For browsers, which cannot send a body.
 #[utoipa::path(
-    get, path = "/files/download_zip", tag = "entries", params(Root, EntryReference),
+    get, path = "/files/download_zip", tag = "entries", params(Root, EntryReference, Chosen),
     responses(
         (status = 200, description = "The archive.", content(("application/zip"))),
         (status = 409, description = "`not_a_folder`; `too_many_entries` with `limit`.", body = ErrorJson),
@@ -285,11 +320,11 @@ pub async fn download_zip_by_get(
     uri: Uri,
     _: Request,
 ) -> Result<Response> {
-    send_zip(&api, &actor, &request::query(&uri)?).await
+    send_zip(&api, &actor, &ZipRequest { entry: request::query(&uri)?, chosen: Chosen::of_query(&uri)? }).await
 }
 
-async fn send_zip(api: &DriveApi, actor: &Actor, asked: &EntryReference) -> Result<Response> {
-    let folder = api.drive().whole_folder(actor, asked.at()?).await?;
+async fn send_zip(api: &DriveApi, actor: &Actor, asked: &ZipRequest) -> Result<Response> {
+    let folder = api.drive().whole_folder(actor, asked.entry.at()?, asked.chosen.paths()?).await?;
     let entry = html::header_value(&EntryJson::new(actor, &folder.entry));
     let mut response = zip_response(api, actor, folder).await?;
     if let Some(entry) = entry {

@@ -19,7 +19,7 @@ use crate::files::auth::{self, PeerAddress};
 use crate::files::description::FileBytes;
 use crate::files::entry_json::{Done, ErrorJson};
 use crate::files::error::{DriveError, Result};
-use crate::files::operations::download;
+use crate::files::operations::download::{self, Chosen};
 use crate::files::operations::links::Role;
 use crate::files::request::{self, Document};
 use crate::files::router::DriveApi;
@@ -210,7 +210,7 @@ struct DownloadZip {
 /// The archive has everything below the folder, and counts as one download.
 #[utoipa::path(
     get, path = "/s/{token}/download_zip", tag = "shared", operation_id = "download_shared_zip",
-    params(("token" = String, Path), DownloadZip), security((), ("link" = [])),
+    params(("token" = String, Path), DownloadZip, Chosen), security((), ("link" = [])),
     responses(
         (status = 200, description = "The archive.", content(("application/zip"))),
         (status = 409, description = "`not_a_folder`; `too_many_entries` with `limit`.", body = ErrorJson),
@@ -223,7 +223,8 @@ pub async fn send_zip(
     uri: Uri,
 ) -> Result<Response> {
     let asked: DownloadZip = request::query(&uri)?;
-    let folder = api.shares().whole_folder(&access, path(&asked.path)?, method == Method::GET).await?;
+    let only = Chosen::of_query(&uri)?.paths()?;
+    let folder = api.shares().whole_folder(&access, path(&asked.path)?, only, method == Method::GET).await?;
     download::zip_response(&api, access.owner(), folder).await
 }
 

@@ -40,8 +40,10 @@ pub enum NameRule {
     Control(u32),
     #[error("a name must not contain `/`")]
     Slash,
-    #[error("`{0}` is not allowed in a name, because Windows does not support it (nor any of \\ : * ? \" < > |)")]
+    #[error("`{0}` is not allowed in a name, because Windows does not support it (nor any of \\ * ? \" < > |)")]
     Character(char),
+    #[error("a name must not begin with a letter and a colon: Windows would take it for a disk")]
+    Disk,
     #[error("a name must not end in a space or a dot: Windows would drop it")]
     Ending,
     #[error("`{0}` is the name of a device on Windows, with any extension")]
@@ -62,7 +64,7 @@ impl NameRule {
             Self::TooLong(_) => "too_long",
             Self::Control(_) => "control_character",
             Self::Slash => "slash",
-            Self::Character(_) => "character",
+            Self::Character(_) | Self::Disk => "character",
             Self::Ending => "ending",
             Self::Device(_) => "device_name",
             Self::PathTooLong => "path_too_long",
@@ -110,8 +112,9 @@ pub(super) fn split(name: &EntryName, is_folder: bool) -> (EntryName, EntryName)
     (part(stem[..cut].trim_end()), part(extension))
 }
 
-/// Checks the rules for all trees. Every system must support every name, because otherwise it would silently not sync
-/// the file.
+/// Checks the rules for all trees. Every system must support a name, because otherwise it would not sync the file.
+/// Colons are the exception: programs that are written for Dropbox put times into names, and cannot be told otherwise.
+/// Sync clients on Windows skip such a file, and say so.
 fn check(name: &str) -> Result<(), NameRule> {
     if name.is_empty() {
         return Err(NameRule::Empty);
@@ -126,14 +129,17 @@ fn check(name: &str) -> Result<(), NameRule> {
         match c {
             '/' => return Err(NameRule::Slash),
             c if c.is_control() => return Err(NameRule::Control(u32::from(c))),
-            '\\' | ':' | '*' | '?' | '"' | '<' | '>' | '|' => return Err(NameRule::Character(c)),
+            '\\' | '*' | '?' | '"' | '<' | '>' | '|' => return Err(NameRule::Character(c)),
             _ => {}
         }
+    }
+    if matches!(name.as_bytes(), [letter, b':', ..] if letter.is_ascii_alphabetic()) {
+        return Err(NameRule::Disk);
     }
     if name.ends_with([' ', '.']) {
         return Err(NameRule::Ending);
     }
-    let stem = name.split('.').next().unwrap_or(name).trim_end();
+    let stem = name.split(['.', ':']).next().unwrap_or(name).trim_end();
     if is_device(stem) { Err(NameRule::Device(stem.to_owned())) } else { Ok(()) }
 }
 

@@ -4,20 +4,23 @@
 //! Does not own: the format in which the folder is sent (the drive API).
 //! Invariant: a file that cannot be read as it was is an error. It is never omitted.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use onggi_cluster::id::{EntryId, OwnerKey};
+use onggi_cluster::metadata::key::TreeSpace;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::query::{Walk, Walked};
-use onggi_cluster::metadata::tree::{self, EntryKind};
+use onggi_cluster::metadata::tree::{self, EntryKind, EntryRecord, TreePath};
+use onggi_cluster::metadata::view::MetadataView;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::DriveService;
 use super::actor::Actor;
 use super::entries::Entry;
+use super::name;
 use super::session::Pieces;
 use crate::services::drive::revisions::stored_content;
 use crate::services::error::{Error, Result};
@@ -60,38 +63,109 @@ pub struct FixedFile {
     pub bytes: u64,
 }
 
+impl FixedFile {
+    /// Returns the current revision, or `None` for a folder.
+    pub fn of(record: &EntryRecord) -> Option<Self> {
+        let EntryKind::File(file) = &record.kind else { return None };
+        Some(Self { entry: record.id, rev: file.head.rev, bytes: file.head.bytes })
+    }
+}
+
+/// The members that were found so far.
+#[derive(Default)]
+struct Members {
+    all: Vec<Member>,
+    path_bytes: usize,
+}
+
+impl Members {
+    fn add(&mut self, walked: Walked) -> Result<(), Refusal> {
+        self.path_bytes += walked.path.len();
+        if self.path_bytes > PATH_BYTES_MAX {
+            return Err(too_many(self.all.len() as u64));
+        }
+        self.all.push(walked.into());
+        Ok(())
+    }
+
+    /// Adds everything below a folder. `above` is put before each path.
+    fn add_below(
+        &mut self,
+        view: &dyn MetadataView,
+        tree: TreeSpace,
+        folder: &EntryRecord,
+        above: &str,
+    ) -> onggi_cluster::Result<Result<(), Refusal>> {
+        let Some(totals) = folder.folder().map(|folder| folder.totals) else { return Ok(Ok(())) };
+        if self.all.len() as u64 + totals.files + totals.folders > MEMBERS_MAX {
+            return Ok(Err(too_many(MEMBERS_MAX)));
+        }
+        let mut walk = Walk {
+            folder: folder.id,
+            prefix: String::new(),
+            recursive: true,
+            after: None,
+            unchanged_since: None,
+            limit: PAGE,
+        };
+        loop {
+            let page = tree::query::walk(view, tree, &walk)?;
+            for Walked { path, record } in page.entries {
+                if let Err(refusal) = self.add(Walked { path: format!("{above}{path}"), record }) {
+                    return Ok(Err(refusal));
+                }
+            }
+            walk.after = page.next;
+            if walk.after.is_none() {
+                return Ok(Ok(()));
+            }
+        }
+    }
+}
+
+/// Leaves out paths that are repeated, or below another one.
+fn outermost(mut paths: Vec<TreePath>) -> Vec<TreePath> {
+    paths.sort_by_key(Vec::len);
+    let mut taken = HashSet::new();
+    paths.retain(|path| {
+        let keys: Vec<String> = path.iter().map(|name| name.key.clone()).collect();
+        !(1..keys.len()).any(|depth| taken.contains(&keys[..depth])) && taken.insert(keys)
+    });
+    paths
+}
+
 impl DriveService {
-    /// Returns `TooManyEntries` if the folder is too large, or `TooManyArchives` if too many others are being read.
-    pub async fn whole_folder(&self, actor: &Actor, at: At) -> Result<WholeFolder> {
+    /// `only` chooses entries by their paths below the folder. If it is empty, everything is taken. Returns
+    /// `TooManyEntries` if that is too much, or `TooManyArchives` if too many other folders are being read.
+    pub async fn whole_folder(&self, actor: &Actor, at: At, only: Vec<TreePath>) -> Result<WholeFolder> {
         let mut place = self.places.take(actor.principal.owner_key())?;
+        let only = Arc::new(outermost(only));
         let found = self
             .read_within(actor, move |view, reach| {
                 let Some(top) = reach.find(view, &at)? else { return Ok(Err(Refusal::NoSuchEntry)) };
-                let Some(folder) = top.record.folder() else { return Ok(Err(Refusal::NotAFolder)) };
-                if folder.totals.files + folder.totals.folders > MEMBERS_MAX {
-                    return Ok(Err(too_many(MEMBERS_MAX)));
+                if !top.record.is_folder() {
+                    return Ok(Err(Refusal::NotAFolder));
                 }
-                let (mut members, mut path_bytes) = (Vec::new(), 0);
-                let mut walk = Walk {
-                    folder: top.record.id,
-                    prefix: String::new(),
-                    recursive: true,
-                    after: None,
-                    unchanged_since: None,
-                    limit: PAGE,
-                };
-                loop {
-                    let page = tree::query::walk(view, reach.tree, &walk)?;
-                    path_bytes += page.entries.iter().map(|walked| walked.path.len()).sum::<usize>();
-                    if path_bytes > PATH_BYTES_MAX {
-                        return Ok(Err(too_many(members.len() as u64)));
-                    }
-                    members.extend(page.entries.into_iter().map(Member::from));
-                    walk.after = page.next;
-                    if walk.after.is_none() {
-                        return Ok(Ok((top, members)));
+                let mut members = Members::default();
+                if only.is_empty() {
+                    return Ok(members.add_below(view, reach.tree, &top.record, "")?.map(|()| (top, members.all)));
+                }
+                let above: TreePath = top.path.split('/').filter(|name| !name.is_empty()).map(name::part).collect();
+                for path in only.iter() {
+                    let Some(chosen) = reach.find(view, &At::Path([&above[..], path].concat()))? else {
+                        return Ok(Err(Refusal::NoSuchEntry));
+                    };
+                    // The names are spelled as they are stored, whatever their case in the request.
+                    let path = chosen.path.splitn(above.len() + 2, '/').last().unwrap_or_default();
+                    let added = match members.add(Walked { path: path.to_owned(), record: chosen.record.clone() }) {
+                        Ok(()) => members.add_below(view, reach.tree, &chosen.record, &format!("{path}/"))?,
+                        refused => refused,
+                    };
+                    if let Err(refusal) = added {
+                        return Ok(Err(refusal));
                     }
                 }
+                Ok(Ok((top, members.all)))
             })
             .await?;
         let (entry, members) = found.map_err(Error::Refused)?;
@@ -186,17 +260,11 @@ fn too_many(limit: u64) -> Refusal {
 
 impl From<Walked> for Member {
     fn from(Walked { path, record }: Walked) -> Self {
-        match record.kind {
-            EntryKind::Folder(_) => Self { path, modified_ms: record.created_ms, file: None },
-            EntryKind::File(file) => {
-                let head = file.head;
-                Self {
-                    path,
-                    modified_ms: head.client_modified_ms.unwrap_or(head.modified_ms),
-                    file: Some(FixedFile { entry: record.id, rev: head.rev, bytes: head.bytes }),
-                }
-            }
-        }
+        let modified_ms = match &record.kind {
+            EntryKind::Folder(_) => record.created_ms,
+            EntryKind::File(file) => file.head.client_modified_ms.unwrap_or(file.head.modified_ms),
+        };
+        Self { path, modified_ms, file: FixedFile::of(&record) }
     }
 }
 

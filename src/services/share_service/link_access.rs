@@ -7,6 +7,7 @@ use onggi_cluster::metadata::tree::{LinkRecord, LinkRole, SessionKind, TreePath}
 use subtle::ConstantTimeEq;
 
 use crate::services::drive::actor::Actor;
+use crate::services::drive::attributes::Attributes;
 use crate::services::drive::entries::Entry;
 use crate::services::drive::feed::{Page, Position, Stage};
 use crate::services::drive::links::LinkWithEntry;
@@ -104,10 +105,16 @@ impl ShareService {
         Ok(file)
     }
 
-    /// Returns a folder with everything below it, as one download.
-    pub async fn whole_folder(&self, access: &LinkAccess, path: TreePath, counts: bool) -> Result<WholeFolder> {
+    /// Returns a folder with everything below it, or `only` some entries, as one download.
+    pub async fn whole_folder(
+        &self,
+        access: &LinkAccess,
+        path: TreePath,
+        only: Vec<TreePath>,
+        counts: bool,
+    ) -> Result<WholeFolder> {
         let entry = self.entry(access, path).await?;
-        let folder = self.drive.whole_folder(&access.actor, At::Entry(entry.record.id)).await?;
+        let folder = self.drive.whole_folder(&access.actor, At::Entry(entry.record.id), only).await?;
         if counts {
             self.drive.count_download(&access.actor, access.link.link).await?;
         }
@@ -154,6 +161,7 @@ impl ShareService {
             autorename,
             client_modified_ms: None,
             media_type: arriving.media_type,
+            attributes: Attributes::default(),
         };
         let claims = FileClaims { bytes: arriving.bytes, ..FileClaims::default() };
         Ok(self.drive.put_file(&access.actor, target, claims, pieces).await?.into())

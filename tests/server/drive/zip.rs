@@ -23,7 +23,12 @@ fn members(archive: &[u8]) -> Vec<(String, String)> {
     while let Some(entry) = entries.next_entry().unwrap() {
         let name = String::from_utf8(entry.file_path().as_ref().to_vec()).unwrap();
         let data = archive.get_entry(entry.wayfinder()).unwrap().data();
-        assert_eq!((rawzip::crc32(data), data.len() as u64), (entry.crc32(), entry.uncompressed_size_hint()), "{name}");
+        let data = if entry.is_dir() { data.to_vec() } else { miniz_oxide::inflate::decompress_to_vec(data).unwrap() };
+        assert_eq!(
+            (rawzip::crc32(&data), data.len() as u64),
+            (entry.crc32(), entry.uncompressed_size_hint()),
+            "{name}"
+        );
         found.push((name, String::from_utf8_lossy(&data[..data.len().min(20)]).into_owned()));
     }
     found
@@ -54,6 +59,9 @@ async fn a_folder_is_one_archive() {
     assert!(answer.header("onggi-entry").contains(r#""path":"/A""#));
     let whole = ana.send(Method::GET, "/files/download_zip?path=", &[], Bytes::new()).await;
     assert_eq!(members(&whole.body)[2].0, "Drive/A/b/");
+    ana.put("/at%2010:30/at%2010:31", "", b"time").await.ok();
+    let with_colons = ana.call("/files/download_zip", json!({ "path": "/at 10:30" })).await;
+    assert_eq!(members(&with_colons.body), pairs(&[("at 10：30/", ""), ("at 10：30/at 10：31", "time")]));
     let file = ana.call("/files/download_zip", json!({ "path": "/A/b/c.txt" })).await;
     assert_eq!(file.error(), (409, "not_a_folder".into()));
 }
@@ -99,4 +107,28 @@ async fn a_visitor_gets_a_folder_as_one_download() {
     assert_eq!(zip(&visitor, "").await.error(), (410, "link_expired".into()));
     let dropper = Visitor::of(&node, &share(&ana, json!({ "path": "/f", "role": "drop" })).await);
     assert_eq!(zip(&dropper, "").await.error(), (403, "denied".into()));
+}
+
+#[tokio::test]
+async fn chosen_entries_are_one_archive() {
+    let node = Node::start(&[]);
+    let ana = Client::of(&node, "ana").await;
+    for path in ["/f/a.txt", "/f/b.txt", "/f/Sub/c.txt", "/f/other/d.txt", "/f/other/e.txt", "/private.txt"] {
+        ana.put(path, "", b"x").await.ok();
+    }
+    let expected = pairs(&[("f/", ""), ("f/a.txt", "x"), ("f/Sub/", ""), ("f/Sub/c.txt", "x"), ("f/other/d.txt", "x")]);
+    let only = ["sub/c.txt", "a.txt", "A.TXT", "sub", "other/d.txt"];
+    assert_eq!(members(&ana.call("/files/download_zip", json!({ "path": "/f", "only": only })).await.body), expected);
+    let query = only.map(|path| format!("&only={path}")).concat();
+    let got = ana.send(Method::GET, &format!("/files/download_zip?path=/f{query}"), &[], Bytes::new()).await;
+    assert_eq!(members(&got.body), expected);
+    let of_root = ana.call("/files/download_zip", json!({ "path": "", "only": ["f/b.txt"] })).await;
+    assert_eq!(members(&of_root.body), pairs(&[("Drive/", ""), ("Drive/f/b.txt", "x")]));
+
+    let visitor = Visitor::of(&node, &share(&ana, json!({ "path": "/f" })).await);
+    let zip =
+        async |query: &str| visitor.send(Method::GET, &format!("/download_zip?path={query}"), &[], Bytes::new()).await;
+    assert_eq!(members(&zip(&query).await.body), expected);
+    assert_eq!(zip("&only=a.txt&only=private.txt").await.error(), (404, "not_found".into()));
+    assert_eq!(zip("&only=../private.txt").await.error(), (422, "name_invalid".into()));
 }

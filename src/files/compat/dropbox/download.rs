@@ -60,7 +60,7 @@ pub async fn download_zip(
     HeaderArgument(asked): HeaderArgument<DownloadZip>,
 ) -> Result<Response> {
     let at = at(&asked.path).map_err(lookup("path"))?;
-    let folder = api.drive().whole_folder(&actor, at).await.map_err(|error| refused(error.into()))?;
+    let folder = api.drive().whole_folder(&actor, at, Vec::new()).await.map_err(|error| refused(error.into()))?;
     let result = html::header_value(&json!({ "metadata": route_error::of_entry(&folder.entry) }));
     let mut response = crate::files::operations::download::zip_response(&api, &actor, folder).await?;
     if let Some(result) = result {

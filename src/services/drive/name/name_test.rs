@@ -66,6 +66,8 @@ fn names_that_no_system_takes_or_only_some() {
             "a\u{85}b",
             "a\\b",
             "a:b",
+            "at 10:30",
+            "nul:1",
             "a*",
             "what?",
             "\"",
@@ -97,13 +99,15 @@ fn names_that_no_system_takes_or_only_some() {
             "a\0b": control_character: a name must not contain control characters (U+0000)
             "a\nb": control_character: a name must not contain control characters (U+000A)
             "a\u{85}b": control_character: a name must not contain control characters (U+0085)
-            "a\\b": character: `\` is not allowed in a name, because Windows does not support it (nor any of \ : * ? " < > |)
-            "a:b": character: `:` is not allowed in a name, because Windows does not support it (nor any of \ : * ? " < > |)
-            "a*": character: `*` is not allowed in a name, because Windows does not support it (nor any of \ : * ? " < > |)
-            "what?": character: `?` is not allowed in a name, because Windows does not support it (nor any of \ : * ? " < > |)
-            "\"": character: `"` is not allowed in a name, because Windows does not support it (nor any of \ : * ? " < > |)
-            "a<b": character: `<` is not allowed in a name, because Windows does not support it (nor any of \ : * ? " < > |)
-            "a|b": character: `|` is not allowed in a name, because Windows does not support it (nor any of \ : * ? " < > |)
+            "a\\b": character: `\` is not allowed in a name, because Windows does not support it (nor any of \ * ? " < > |)
+            "a:b": character: a name must not begin with a letter and a colon: Windows would take it for a disk
+            "at 10:30": at 10:30 = at 10:30
+            "nul:1": device_name: `nul` is the name of a device on Windows, with any extension
+            "a*": character: `*` is not allowed in a name, because Windows does not support it (nor any of \ * ? " < > |)
+            "what?": character: `?` is not allowed in a name, because Windows does not support it (nor any of \ * ? " < > |)
+            "\"": character: `"` is not allowed in a name, because Windows does not support it (nor any of \ * ? " < > |)
+            "a<b": character: `<` is not allowed in a name, because Windows does not support it (nor any of \ * ? " < > |)
+            "a|b": character: `|` is not allowed in a name, because Windows does not support it (nor any of \ * ? " < > |)
             "a ": ending: a name must not end in a space or a dot: Windows would drop it
             "a.": ending: a name must not end in a space or a dot: Windows would drop it
             " a":  a =  a
