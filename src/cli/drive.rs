@@ -3,11 +3,12 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use clap::{Args, Subcommand};
 use client::DriveClient;
 
 mod account;
+mod attributes;
 mod client;
 mod download;
 mod entries;
@@ -118,7 +119,10 @@ pub async fn run(arguments: DriveArguments) -> Result<()> {
     };
     let mut client = DriveClient::signed_in(&home)?;
     if let Some(folder) = shared_folder {
-        let root = sharing::root_of(&client, &folder).await?;
+        let root = match &verb {
+            SignedIn::Sync(arguments) if !arguments.once => sync::wait_for_root(&client, &folder).await?,
+            _ => sharing::root_of(&client, &folder).await?,
+        };
         client.enter(root);
     }
     match verb {
@@ -141,7 +145,6 @@ pub async fn run(arguments: DriveArguments) -> Result<()> {
         SignedIn::Members { path } => sharing::list_members(&client, &path, json).await,
         SignedIn::Unshare { shared, with: None } => sharing::revoke_link(&client, &shared, json).await,
         SignedIn::Unshare { shared, with: Some(user) } => sharing::remove_member(&client, &shared, &user, json).await,
-        SignedIn::Sync(_) if client.root().is_some() => bail!("`sync` does not support shared folders"),
         SignedIn::Sync(arguments) => sync::sync(client, arguments, json).await,
         SignedIn::Restore { path, rev } => entries::restore_revision(&client, &path, &rev, json).await,
     }

@@ -10,6 +10,7 @@ use utoipa::ToSchema;
 
 use crate::files::{file_metadata, text_form};
 use crate::services::drive::actor::Actor;
+use crate::services::drive::attributes::Attributes;
 use crate::services::drive::entries::Entry;
 use crate::services::drive::feed::Item;
 
@@ -35,6 +36,9 @@ pub struct FileJson {
     #[schema(format = DateTime)]
     /// As reported by the client.
     pub client_modified: Option<String>,
+    /// Missing if the client did not say.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub executable: Option<bool>,
     #[schema(format = DateTime)]
     pub created: String,
     /// As in Dropbox: SHA-256 of the SHA-256 hashes of each 4 MiB.
@@ -80,6 +84,9 @@ pub struct RevisionJson {
     pub modified: String,
     #[schema(format = DateTime)]
     pub client_modified: Option<String>,
+    /// Missing if the client did not say.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub executable: Option<bool>,
     pub author: String,
     pub device: String,
     /// `upload`, `copy` or `restore`.
@@ -127,7 +134,8 @@ impl EntryJson {
                     rev: text_form::revision(head.rev),
                     size: head.bytes,
                     modified: text_form::time(head.modified_ms),
-                    client_modified: head.client_modified_ms.map(text_form::time),
+                    client_modified: text_form::client_time(head),
+                    executable: Attributes::of(head).executable,
                     created,
                     content_hash: head.content_hash.map(hex::encode),
                     md5: md5(&head.etag).map(hex::encode),
@@ -158,7 +166,8 @@ impl RevisionJson {
             rev: text_form::revision(revision.rev),
             size: revision.bytes,
             modified: text_form::time(revision.modified_ms),
-            client_modified: revision.client_modified_ms.map(text_form::time),
+            client_modified: text_form::client_time(revision),
+            executable: Attributes::of(revision).executable,
             author: author(actor, &revision.author),
             device: revision.author.device.clone(),
             reason: match revision.reason {

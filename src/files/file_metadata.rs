@@ -6,6 +6,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::files::error::{DriveError, Result};
 use crate::files::{request, text_form};
+use crate::services::drive::attributes::Attributes;
 use crate::services::drive::name;
 use crate::services::drive::name::MEDIA_TYPE;
 use crate::services::drive::new_file::FileTarget;
@@ -28,6 +29,9 @@ pub struct FileMetadata {
     pub mime_type: Option<String>,
     /// Dropbox's content hash, in hex. Other contents are refused.
     pub content_hash: Option<String>,
+    /// Whether the file may be run as a program. With this, an `update` without `autorename` also makes a revision if only
+    /// this or `client_modified` differs.
+    pub executable: Option<bool>,
 }
 
 impl FileMetadata {
@@ -41,6 +45,7 @@ impl FileMetadata {
             client_modified: self.client_modified.or(other.client_modified),
             mime_type: self.mime_type.or(other.mime_type),
             content_hash: self.content_hash.or(other.content_hash),
+            executable: self.executable.or(other.executable),
         }
     }
 
@@ -63,6 +68,10 @@ impl FileMetadata {
             client_modified_ms,
             media_type: self.mime_type.as_deref().or(media_type).map(str::to_owned),
             content_hash: self.content_hash()?,
+            attributes: Attributes {
+                executable: self.executable,
+                before_1970_seconds: self.client_modified.as_deref().and_then(text_form::seconds_before_1970),
+            },
             ..SessionDetails::default()
         })
     }

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use onggi_cluster::id::{EntryId, UserId};
+use onggi_cluster::metadata::tree::RevisionRecord;
 use time::OffsetDateTime;
 use time::format_description::BorrowedFormatItem;
 use time::format_description::well_known::Rfc3339;
 use time::macros::format_description;
 
+use crate::services::drive::attributes::Attributes;
 use crate::services::share_service::SharedRoot;
 
 const MILLISECONDS: &[BorrowedFormatItem<'_>] =
@@ -69,6 +71,21 @@ pub fn parse_time(text: &str) -> Option<u64> {
     }
     let time = OffsetDateTime::parse(text.trim(), &Rfc3339).ok()?;
     Some(u64::try_from(time.unix_timestamp_nanos() / 1_000_000).unwrap_or(0))
+}
+
+/// Returns `None` unless the text is a time in RFC 3339 that `parse_time` would cut.
+pub fn seconds_before_1970(text: &str) -> Option<u64> {
+    let seconds = OffsetDateTime::parse(text.trim(), &Rfc3339).ok()?.unix_timestamp();
+    (seconds < 0).then(|| seconds.unsigned_abs())
+}
+
+/// The time that a file had on the client's disk, which may be before 1970.
+pub fn client_time(revision: &RevisionRecord) -> Option<String> {
+    let before = Attributes::of(revision).before_1970_seconds.and_then(|seconds| i64::try_from(seconds).ok());
+    match before.and_then(|seconds| OffsetDateTime::from_unix_timestamp(-seconds).ok()) {
+        Some(before) => before.format(MILLISECONDS).ok(),
+        None => revision.client_modified_ms.map(time),
+    }
 }
 
 /// Later times become the end of the year 9999, because a client may send any time.

@@ -30,6 +30,7 @@ use super::error::{Error, Result};
 use super::identity_service::IdentityService;
 use super::name::BucketName;
 use super::principal::Principal;
+use crate::services::drive::attributes::Attributes;
 
 /// Maximum number of concurrent handovers on a node. Each reads and writes as fast as it can.
 const AT_ONCE_MAX: usize = 4;
@@ -241,6 +242,7 @@ impl HandoverService {
             client_modified_ms: Some(head.client_modified_ms.unwrap_or(head.modified_ms)),
             // An older release accepted longer ones.
             media_type: head.headers.content_type.clone().filter(|text| text.len() <= MEDIA_TYPE_BYTES),
+            attributes: Attributes::of(head),
         };
         let claims = FileClaims { bytes: Some(head.bytes), content_hash: head.content_hash, md5: None };
         self.drive.put_file(&way.to, target, claims, pieces).await.map(drop)

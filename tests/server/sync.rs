@@ -1,5 +1,7 @@
 //! `onggi drive sync`: machines with a synced folder each, against a node.
 
+mod attributes;
+mod choice;
 mod edits;
 pub mod machine;
 

@@ -315,6 +315,8 @@ pub struct File {
     pub size: u64,
     pub modified: String,
     pub client_modified: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub executable: Option<bool>,
     pub content_hash: Option<String>,
 }
 
@@ -347,6 +349,8 @@ pub struct Revision {
     pub size: u64,
     pub modified: String,
     pub client_modified: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub executable: Option<bool>,
     pub content_hash: Option<String>,
     pub author: String,
     pub device: String,

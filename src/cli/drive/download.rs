@@ -19,6 +19,7 @@ use rustix::io::Errno;
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
+use super::attributes::set_executable;
 use super::client::{DriveClient, Entry, File, NoAnswer, Revision, Revisions};
 use super::entries;
 use super::hashed_file::HashedFile;
@@ -105,8 +106,8 @@ async fn revision(client: &DriveClient, file: File, rev: String) -> Result<File>
     let Some(found) = revisions.entries.into_iter().find(|revision| revision.rev == rev) else {
         bail!("{rev} is not one of the last 100 revisions of {}", file.path);
     };
-    let Revision { rev, size, modified, client_modified, content_hash, .. } = found;
-    Ok(File { id: file.id, path: file.path, rev, size, modified, client_modified, content_hash })
+    let Revision { rev, size, modified, client_modified, executable, content_hash, .. } = found;
+    Ok(File { id: file.id, path: file.path, rev, size, modified, client_modified, executable, content_hash })
 }
 
 /// Returns the local path of an entry, which is always inside `to`.
@@ -152,12 +153,14 @@ async fn fetch(
     if existing.is_some() && !overwrite && holds(local, file.size, Some(&hash)).await {
         return Ok(std::fs::remove_file(&part)?);
     }
+    let opened = std::fs::File::options().append(true).open(&part)?;
     if let Some(date) = file.date() {
-        std::fs::File::options().append(true).open(&part)?.set_times(FileTimes::new().set_modified(date))?;
+        opened.set_times(FileTimes::new().set_modified(date))?;
     }
     if let Some(existing) = existing.filter(|existing| overwrite && existing.is_file()) {
         std::fs::set_permissions(&part, existing.permissions())?;
     }
+    set_executable(&opened, file.executable)?;
     place(&part, local, overwrite)
 }
 

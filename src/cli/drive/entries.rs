@@ -1,27 +1,55 @@
 //! Commands for files, folders and revisions: list, create, move, copy, delete and restore.
 
+use std::collections::BTreeMap;
+
 use anyhow::Result;
 use serde_json::{Value, json};
 
 use super::client::{DriveClient, Entry, Page, Revision, Revisions};
 use crate::cli::output;
+use crate::services::drive::name;
 
 /// Requests all entries of a folder, page by page.
 pub async fn all(client: &DriveClient, path: &str, recursive: bool) -> Result<Vec<Entry>> {
     let path = if path == "/" { "" } else { path };
     let mut page: Page = client.call("/files/list", &json!({ "path": path, "recursive": recursive })).await?;
-    let mut entries = page.entries;
-    while page.has_more {
-        page = client.call("/files/list/continue", &json!({ "cursor": page.cursor })).await?;
-        for entry in page.entries {
-            // Entries that change during the listing are returned again with their new state.
-            entries.retain(|listed| listed.path() != entry.path());
-            if !matches!(entry, Entry::Removed { .. }) {
-                entries.push(entry);
-            }
+    let mut listed = Listed::default();
+    loop {
+        page.entries.into_iter().for_each(|entry| listed.take(entry));
+        if !page.has_more {
+            return Ok(listed.entries());
         }
+        page = client.call("/files/list/continue", &json!({ "cursor": page.cursor })).await?;
     }
-    Ok(entries)
+}
+
+/// Entries that change during a listing are returned again with their new state.
+#[derive(Default)]
+struct Listed {
+    /// By folded path, each with its place in the listing.
+    by_path: BTreeMap<String, (usize, Entry)>,
+    taken: usize,
+}
+
+impl Listed {
+    fn take(&mut self, entry: Entry) {
+        let path = name::folded(entry.path());
+        if !matches!(entry, Entry::Folder(_)) {
+            // `0` is the next character after `/`.
+            self.by_path.extract_if(format!("{path}/")..format!("{path}0"), |_, _| true).for_each(drop);
+        }
+        self.taken += 1;
+        match entry {
+            Entry::Removed { .. } => self.by_path.remove(&path),
+            entry => self.by_path.insert(path, (self.taken, entry)),
+        };
+    }
+
+    fn entries(self) -> Vec<Entry> {
+        let mut entries: Vec<_> = self.by_path.into_values().collect();
+        entries.sort_by_key(|(place, _)| *place);
+        entries.into_iter().map(|(_, entry)| entry).collect()
+    }
 }
 
 pub async fn list(client: &DriveClient, path: &str, recursive: bool, json: bool) -> Result<()> {
@@ -132,4 +160,19 @@ pub async fn restore_revision(client: &DriveClient, path: &str, rev: &str, json:
     }
     println!("{} was restored to revision {rev}; the new revision is {}", text(&entry["path"]), text(&entry["rev"]));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::drive::client::Folder;
+
+    #[test]
+    fn a_listing_ends_with_the_last_state() {
+        let folder = |path: &str| Entry::Folder(Folder { id: String::new(), path: path.into(), files: 0, bytes: 0 });
+        let mut listed = Listed::default();
+        ["/z", "/a", "/a/b", "/a b", "/c", "/C"].into_iter().for_each(|path| listed.take(folder(path)));
+        listed.take(Entry::Removed { path: "/A".into() });
+        assert_eq!(listed.entries().iter().map(Entry::path).collect::<Vec<_>>(), ["/z", "/a b", "/C"]);
+    }
 }

@@ -8,8 +8,8 @@ use clap::Args;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::cli::drive::attributes::rfc3339;
 use crate::cli::drive::client::DriveClient;
-use crate::cli::drive::upload::rfc3339;
 use crate::cli::output;
 use crate::config::setting::Setting;
 
@@ -89,7 +89,7 @@ pub fn gone_by(text: &str) -> Result<String, String> {
 fn from_now(text: &str, there: impl Fn(Duration, Duration) -> Option<Duration>) -> Result<String, String> {
     let Ok(distance) = Duration::parse(text) else { return Ok(text.to_owned()) };
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let moment = there(now, distance).and_then(|moment| rfc3339(u64::try_from(moment.as_millis()).ok()?).ok());
+    let moment = there(now, distance).and_then(|moment| rfc3339(i128::try_from(moment.as_nanos()).ok()?).ok());
     moment.ok_or_else(|| "the time is out of range".into())
 }
 

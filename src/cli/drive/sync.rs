@@ -4,6 +4,7 @@
 mod delta;
 mod disk;
 mod engine;
+mod excluded;
 mod execute;
 mod plan;
 mod remote;
@@ -28,7 +29,7 @@ use watch::Watch;
 use super::account::machine_name;
 use super::client::DriveClient;
 use crate::cli::drive::client::is_passing;
-use crate::cli::drive::sync::scan::Excluded;
+use crate::cli::drive::sync::excluded::Excluded;
 use crate::cli::output::{self, Incomplete};
 
 /// Delay until the next pass if files are changing or something failed. It doubles from the minimum to the maximum.
@@ -54,26 +55,44 @@ pub struct SyncArguments {
     path: String,
     /// Exit when both folders are in sync, instead of watching for changes
     #[arg(long)]
-    once: bool,
+    pub once: bool,
     /// Name of this machine in the names of conflicted copies [default: the host name]
     #[arg(long)]
     device: Option<String>,
-    /// Exclude files and folders by name, like '*.iso', or by path, like /build; may be repeated
+    /// Exclude files and folders by name, like '*.iso', or by path, like /build; may be repeated. The file .onggiignore
+    /// in the local folder can have more patterns, one in each line
     #[arg(long, value_name = "PATTERN")]
     exclude: Vec<String>,
+    /// Sync only this subfolder, like Photos/2026; may be repeated
+    #[arg(long, value_name = "FOLDER")]
+    only: Vec<String>,
     /// Also sync lock files, swap files and unfinished downloads of other programs
     #[arg(long)]
     with_temporary: bool,
 }
 
 pub async fn sync(client: DriveClient, arguments: SyncArguments, json: bool) -> Result<()> {
-    let SyncArguments { dir, path, once, device, exclude, with_temporary } = arguments;
+    let SyncArguments { dir, path, once, device, exclude, only, with_temporary } = arguments;
     std::fs::create_dir_all(&dir).with_context(|| format!("create {}", dir.display()))?;
     let dir = dir.canonicalize().with_context(|| dir.display().to_string())?;
     let device = device.or_else(machine_name).unwrap_or_default();
-    let excluded = Excluded::new(&exclude, with_temporary).context("--exclude")?;
+    let excluded = Excluded::new(&exclude, with_temporary).context("--exclude")?.only(&only).context("--only")?;
     let sync = Sync { client: Arc::new(client), dir, path, device, excluded, told: BTreeSet::new(), fault: None, json };
     if once { sync.once().await } else { sync.always().await }
+}
+
+/// Finds a shared folder, and waits for a connection as the sync itself would.
+pub async fn wait_for_root(client: &DriveClient, folder: &str) -> Result<String> {
+    let mut delay = RETRY_MIN;
+    loop {
+        match super::sharing::root_of(client, folder).await {
+            Err(error) if is_passing(&error) && delay == RETRY_MIN => eprintln!("{error:#}; retrying"),
+            Err(error) if is_passing(&error) => {}
+            found => return found,
+        }
+        tokio::time::sleep(delay).await;
+        delay = (delay * 2).min(FAULT_RETRY_MAX);
+    }
 }
 
 struct Sync {

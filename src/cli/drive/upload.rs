@@ -3,11 +3,10 @@
 //! upload. Large files are not sent if the drive already has them or would refuse them.
 
 use std::ffi::OsString;
-use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
@@ -19,6 +18,7 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 
+use super::attributes::{is_executable, modified};
 use super::client::{DriveClient, Entry, File, Refused, is_refused};
 use super::hashed_file::{FileKeepsChanging, HashedFile};
 use super::parallel_upload::{self, PIECES_OF_ALL_MAX};
@@ -242,6 +242,7 @@ async fn send_as_it_is(
         "mode": file.mode,
         "client_modified": modified(&seen.metadata)?,
         "content_hash": seen.hash,
+        "executable": is_executable(&seen.metadata),
     });
     let session = UploadSession::open(client, &memory, SessionKind::SideBySide, &argument, bytes).await?;
     let sent = parallel_upload::send(client, &session, seen, room, show).await;
@@ -262,11 +263,12 @@ async fn send_whole(client: &DriveClient, file: &Upload, seen: &HashedFile) -> R
     let body = seen.read(0..seen.bytes)?;
     let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"))]);
     let target = format!(
-        "/files/upload?uploadType=media&path={}&mode={}&client_modified={}&content_hash={}",
+        "/files/upload?uploadType=media&path={}&mode={}&client_modified={}&content_hash={}&executable={}",
         segment(&file.path),
         file.mode,
         segment(&modified(&seen.metadata)?),
-        seen.hash
+        seen.hash,
+        is_executable(&seen.metadata)
     );
     let _: File = retried(|| client.json(Method::POST, &target, headers.clone(), body.clone())).await?;
     Ok(())
@@ -290,15 +292,4 @@ fn fingerprint(client: &DriveClient, file: &Upload) -> String {
     let local = file.local.display().to_string();
     let parts = [client.endpoint(), client.user(), client.root().unwrap_or_default(), &file.path, &local];
     hex::encode(&Sha256::digest(parts.join("\n"))[..16])
-}
-
-fn modified(found: &Metadata) -> Result<String> {
-    let since = found.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
-    rfc3339(u64::try_from(since.as_millis())?)
-}
-
-pub fn rfc3339(unix_ms: u64) -> Result<String> {
-    let nanoseconds = i128::from(unix_ms) * 1_000_000;
-    let time = time::OffsetDateTime::from_unix_timestamp_nanos(nanoseconds)?;
-    Ok(time.format(&time::format_description::well_known::Rfc3339)?)
 }

@@ -10,6 +10,7 @@ use onggi_cluster::metadata::tree::command::{AutoRename, NewFile, PutFile, TreeC
 
 use crate::services::body::BodyHash;
 use crate::services::drive::actor::{Actor, Renaming};
+use crate::services::drive::attributes::Attributes;
 use crate::services::drive::content_hash::{ContentDigests, ContentHash};
 use crate::services::drive::name::MEDIA_TYPE;
 use crate::services::drive::session::Pieces;
@@ -28,6 +29,7 @@ pub struct FileTarget {
     pub autorename: bool,
     pub client_modified_ms: Option<u64>,
     pub media_type: Option<String>,
+    pub attributes: Attributes,
 }
 
 /// The client's claims about the bytes.
@@ -62,7 +64,11 @@ impl FileTarget {
             etag: digests.md5.map_or(etag, |md5| ETag { md5, parts: None }),
             checksum: Some(checksum),
             content_hash: Some(digests.content_hash),
-            headers: ObjectHeaders { content_type: self.media_type.clone(), ..ObjectHeaders::default() },
+            headers: ObjectHeaders {
+                content_type: self.media_type.clone(),
+                user_metadata: self.attributes.user_metadata(),
+                ..ObjectHeaders::default()
+            },
             tags: Vec::new(),
             client_modified_ms: self.client_modified_ms,
         }
@@ -83,7 +89,7 @@ impl DriveService {
         }
         let makes_anew = target.autorename && matches!(target.mode, WriteMode::Update { .. });
         let write = |mode| self.change_entry(actor, change(target.path.clone(), mode, target.rename(actor)));
-        match write(target.mode.clone()).await {
+        match write(self.mode_of(actor, target).await?).await {
             Err(Error::Refused(Refusal::NoSuchEntry)) if makes_anew => write(WriteMode::Add).await,
             done => done,
         }

@@ -6,6 +6,7 @@ use onggi_storage_engine::error::{Error, Result as FormatResult};
 use onggi_storage_engine::format::{Decoder, Encoder, Level, Record};
 
 use super::actor::Member;
+use super::attributes::Attributes;
 use super::name;
 use super::new_file::{FileClaims, FileTarget};
 use crate::services::Result;
@@ -29,6 +30,7 @@ pub struct SessionDetails {
     pub begun_in: Option<SharedPlace>,
     /// Metadata that tus clients get back unchanged.
     pub upload_metadata: Option<String>,
+    pub attributes: Attributes,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,6 +93,7 @@ impl SessionDetails {
             autorename: self.autorename,
             client_modified_ms: self.client_modified_ms,
             media_type: self.media_type.clone(),
+            attributes: self.attributes,
         }))
     }
 
@@ -121,12 +124,12 @@ impl From<SessionMode> for WriteMode {
 
 impl Record for SessionDetails {
     const NAME: &'static str = "session details";
-    /// Version 8 added the metadata of tus.
-    const VERSION: u8 = 8;
+    /// Version 8 added the metadata of tus, and 9 the attributes.
+    const VERSION: u8 = 9;
     const OLDEST: u8 = 7;
 
     fn version_at(level: Level) -> u8 {
-        if level < Level(2) { 7 } else { 8 }
+        if level < Level(2) { 7 } else { 9 }
     }
 
     fn encode_fields(&self, encoder: &mut Encoder) {
@@ -163,6 +166,12 @@ impl Record for SessionDetails {
         });
         if encoder.level() >= Level(2) {
             encoder.option(self.upload_metadata.as_ref(), text);
+            encoder.option(self.attributes.executable, |encoder, executable| {
+                encoder.bool(executable);
+            });
+            encoder.option(self.attributes.before_1970_seconds, |encoder, seconds| {
+                encoder.varint(seconds);
+            });
         }
     }
 
@@ -187,6 +196,14 @@ impl Record for SessionDetails {
                 None
             } else {
                 decoder.option(|decoder| decoder.str().map(str::to_owned))?
+            },
+            attributes: if version < 9 {
+                Attributes::default()
+            } else {
+                Attributes {
+                    executable: decoder.option(Decoder::bool)?,
+                    before_1970_seconds: decoder.option(Decoder::varint)?,
+                }
             },
         })
     }
@@ -233,11 +250,12 @@ mod tests {
             revises: Some(Revised { entry: EntryId(300), path: "/d".into() }),
             begun_in: Some(SharedPlace { folder: EntryId(300), user: UserId(9) }),
             upload_metadata: Some("path L0E=".into()),
+            attributes: Attributes { executable: Some(true), before_1970_seconds: Some(5) },
         };
         let newest = details.to_bytes_at(Level(2));
         assert_eq!(SessionDetails::from_bytes(&newest).unwrap(), details);
-        expect!["0801082f412f622e74787402ac02010101010a746578742f706c61696e01abababababababababababababababababababababababababababababababab020866696e616c3b2f610107070707070707070707070707070707022f6301ac02022f6401ac0209010970617468204c30453d"].assert_eq(&hex::encode(&newest));
-        let details = SessionDetails { upload_metadata: None, ..details };
+        expect!["0901082f412f622e74787402ac02010101010a746578742f706c61696e01abababababababababababababababababababababababababababababababab020866696e616c3b2f610107070707070707070707070707070707022f6301ac02022f6401ac0209010970617468204c30453d01010105"].assert_eq(&hex::encode(&newest));
+        let details = SessionDetails { upload_metadata: None, attributes: Attributes::default(), ..details };
         let bytes = details.to_bytes();
         expect!["0701082f412f622e74787402ac02010101010a746578742f706c61696e01abababababababababababababababababababababababababababababababab020866696e616c3b2f610107070707070707070707070707070707022f6301ac02022f6401ac0209"].assert_eq(&hex::encode(&bytes));
         assert_eq!(SessionDetails::from_bytes(&bytes).unwrap(), details);

@@ -12,6 +12,7 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::scan::{identity, stamp};
 use super::tree::{Identity, Stamp, Synced, Tree, ancestors, name_of};
+use crate::cli::drive::attributes::set_executable;
 
 /// Directory in the synced folder for the state database and unfinished transfers. It is not synced.
 pub const HIDDEN: &str = ".onggi-sync";
@@ -95,9 +96,16 @@ impl Disk {
 
     /// Moves the complete file `new` to `path`. `old` is the stamp of the file that it replaces. If that file changes
     /// at the last moment, it is kept under another name.
-    pub fn place(&self, new: &Path, path: &str, old: Option<&Stamp>) -> Result<(Stamp, Option<Identity>)> {
-        let target = self.at(path)?;
+    pub fn place(
+        &self,
+        new: &Path,
+        path: &str,
+        old: Option<&Stamp>,
+        executable: Option<bool>,
+    ) -> Result<(Stamp, Option<Identity>)> {
+        let (target, opened) = (self.at(path)?, File::open(new)?);
         let Some(old) = old else {
+            set_executable(&opened, executable)?;
             rename(new, &target, RenameFlags::NOREPLACE)?;
             return placed(&target.symlink_metadata()?);
         };
@@ -106,6 +114,7 @@ impl Disk {
             return Err(Changed.into());
         }
         std::fs::set_permissions(new, existing.permissions())?;
+        set_executable(&opened, executable)?;
         self.exchange(new, &target, path, old)?;
         placed(&target.symlink_metadata()?)
     }

@@ -19,7 +19,7 @@ use super::state::{Change, Pair, State, StateNotWritten};
 use super::tree::{LocalItem, Trees, below};
 use crate::cli::drive::client::{DriveClient, is_passing};
 use crate::cli::drive::session::FILES_MAX;
-use crate::cli::drive::sync::scan::Excluded;
+use crate::cli::drive::sync::excluded::Excluded;
 use crate::cli::progress::{Line, bar};
 
 /// Interval for writing finished operations to the state database. Each write requires a sync of the disk.
@@ -68,6 +68,7 @@ pub struct Counts {
     pub removed_here: u64,
     pub removed_there: u64,
     pub set_aside: u64,
+    pub adjusted: u64,
 }
 
 impl Engine {
@@ -80,8 +81,12 @@ impl Engine {
     ) -> Result<Self> {
         let remote = RemoteTree::open(&client, path, excluded).await?;
         let disk = Disk::open(dir, device)?;
-        let pair =
-            Pair { endpoint: client.endpoint().to_owned(), user: client.user().to_owned(), folder: remote.id.clone() };
+        let pair = Pair {
+            endpoint: client.endpoint().to_owned(),
+            user: client.user().to_owned(),
+            folder: remote.id.clone(),
+            root: client.root().map(str::to_owned),
+        };
         let state = State::open(&disk.hidden("state.redb"), &pair)?;
         let trees = Trees { synced: state.synced()?, ..Trees::default() };
         disk.recover(&trees.synced)?;
@@ -136,6 +141,7 @@ impl Engine {
     /// Updates the trees of both sides. Returns whether something changed during the scan.
     async fn look(&mut self) -> Result<bool> {
         self.disk.check()?;
+        self.remote.read_ignore_file(self.disk.dir())?;
         self.remote.refresh(&self.client, &mut self.trees.remote).await?;
         let (dir, root, mut trees) =
             (self.disk.dir().to_owned(), self.remote.path.clone(), std::mem::take(&mut self.trees));
@@ -266,6 +272,7 @@ impl Counts {
             Action::RemoveLocal => self.removed_here += 1,
             Action::RemoveRemote => self.removed_there += 1 + below(&trees.remote, &operation.key).count() as u64,
             Action::SetAside | Action::Resolve => self.set_aside += 1,
+            Action::Adjust => self.adjusted += 1,
             Action::Remember | Action::Forget => {}
         }
     }
@@ -280,6 +287,7 @@ impl std::ops::AddAssign for Counts {
         self.removed_here += more.removed_here;
         self.removed_there += more.removed_there;
         self.set_aside += more.set_aside;
+        self.adjusted += more.adjusted;
     }
 }
 
@@ -293,6 +301,7 @@ impl std::fmt::Display for Counts {
             (self.folders_made, "folders created"),
             (self.removed_here, "deleted locally"),
             (self.removed_there, "deleted from the drive"),
+            (self.adjusted, "given another date or permission"),
             (self.set_aside, "kept as conflicted copies"),
         ];
         let some: Vec<String> =

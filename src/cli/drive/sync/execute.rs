@@ -23,11 +23,11 @@ use super::state::{Change, State};
 use super::tree::{
     Local, LocalFile, LocalItem, Remote, RemoteFile, RemoteItem, Synced, Tree, Trees, below, key, name_of, parent_of,
 };
+use crate::cli::drive::attributes::{rfc3339, set_executable};
 use crate::cli::drive::client::{DriveClient, Entry, File, Refused, is_passing};
 use crate::cli::drive::download::{Wanted, fetch_part};
 use crate::cli::drive::entries;
 use crate::cli::drive::session::{Base, PIECE_BYTES, SessionKind, UploadSession};
-use crate::cli::drive::upload::rfc3339;
 use crate::percent::segment;
 
 /// Everything that an operation needs.
@@ -48,6 +48,7 @@ impl OperationContext<'_> {
             Action::MoveRemote { to } => self.move_remote(key, to).await,
             Action::SetAside => self.set_aside(key),
             Action::Remember => Ok(self.remember(key, self.local(key)?, self.remote(key)?)),
+            Action::Adjust => self.adjust(key),
             Action::Forget | Action::RemoveLocal => self.remove_local(key),
             Action::MakeLocal => self.make_local(key),
             Action::MakeRemote => self.make_remote(key).await,
@@ -69,6 +70,18 @@ impl OperationContext<'_> {
 
     fn remember(&self, key: &str, local: &Local, remote: &Remote) -> Vec<Change> {
         Synced::of(local, remote).map(|synced| Change::Put(key.to_owned(), Box::new(synced))).into_iter().collect()
+    }
+
+    fn adjust(&self, key: &str) -> Result<Vec<Change>> {
+        let (local, remote) = (self.local(key)?, self.remote(key)?);
+        let (here, there) = local.file().zip(remote.file()).context("only files can be adjusted")?;
+        let opened = self.disk.open_file(&local.path, &here.stamp)?;
+        there.date.map_or(Ok(()), |date| opened.set_modified(date))?;
+        set_executable(&opened, there.executable)?;
+        // Somebody may have written to it just now, so the new stamp proves nothing until the file is read again.
+        let item =
+            LocalItem::File(LocalFile { stamp: stamp(&opened.metadata()?), hash: here.hash.clone(), hashed_ns: 0 });
+        Ok(self.remember(key, &Local { item, ..local.clone() }, remote))
     }
 
     /// Returns the local path of an entry in the drive. Parent folders keep their local spelling.
@@ -163,7 +176,7 @@ impl OperationContext<'_> {
         let path = existing.map_or_else(|| self.local_path(&remote), |local| local.path.clone());
         let hashed_ns = now_ns();
         let chunks = self.chunks_of(part.clone(), file.bytes, &hash).await?;
-        let (stamp, identity) = self.disk.place(&part, &path, old.as_ref())?;
+        let (stamp, identity) = self.disk.place(&part, &path, old.as_ref(), file.executable)?;
         let item = LocalItem::File(LocalFile { stamp, hash, hashed_ns });
         changes.extend(self.remember(key, &Local { path, identity, item }, &remote));
         changes.extend(chunks.map(|chunks| Change::PutChunks(key.to_owned(), chunks)));
@@ -202,7 +215,11 @@ impl OperationContext<'_> {
         }
         let opened = self.disk.open_file(&local.path, &file.stamp)?;
         let chunks = self.chunks_of(self.disk.dir().join(&local.path), file.stamp.bytes, &file.hash).await?;
-        let argument = new_revision(&self.remote.absolute(&local.path), file, over)?;
+        // A file system without permissions must not change the bit with each edit.
+        let then = self.trees.synced.get(key).and_then(Synced::file).map(|(_, then)| then.stamp.executable);
+        let there = self.trees.remote.get(key).and_then(Remote::file).and_then(|there| there.executable);
+        let executable = there.filter(|_| then == Some(file.stamp.executable)).unwrap_or(file.stamp.executable);
+        let argument = new_revision(&self.remote.absolute(&local.path), file, over, executable)?;
         let made = match &chunks {
             Some(chunks) => self.send_pieces(key, file, opened, chunks, over, &argument).await?,
             None => self.send_whole(file, opened, &argument).await?,
@@ -221,7 +238,8 @@ impl OperationContext<'_> {
             return Err(Changed.into());
         }
         let fields = argument.as_object().into_iter().flatten();
-        let pairs = fields.filter_map(|(name, value)| Some(format!("&{name}={}", segment(value.as_str()?))));
+        let fields = fields.filter(|(_, value)| !value.is_null());
+        let pairs = fields.map(|(name, value)| format!("&{name}={}", segment(&entries::text(value))));
         let target = format!("/files/upload?uploadType=media{}", pairs.collect::<String>());
         let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"))]);
         self.client.json(Method::POST, &target, headers, Bytes::from(bytes)).await
@@ -237,7 +255,8 @@ impl OperationContext<'_> {
         argument: &Value,
     ) -> Result<File> {
         // The known chunks are those of the revision that was synced last, so only this revision can be copied from.
-        let synced = self.trees.synced.get(key);
+        // Members of a shared folder cannot copy ranges.
+        let synced = self.trees.synced.get(key).filter(|_| self.client.root().is_none());
         let base = synced.and_then(|synced| Some((synced, synced.file()?))).filter(|(_, (rev, _))| over == Some(*rev));
         let base = base.map(|(synced, (rev, then))| (Base { id: synced.id.clone(), rev: rev.to_owned() }, then));
         let known = match &base {
@@ -284,7 +303,11 @@ impl OperationContext<'_> {
         let remote = self.remote(key)?;
         let rev = match remote.file() {
             Some(file) => file.rev.clone(),
-            None => self.etag_as_seen(key, remote).await?,
+            None => match self.etag_as_seen(key, remote).await? {
+                Some(etag) => etag,
+                // The folder then looks new in the drive. The next plan deletes only what was synced of its contents.
+                None => return Ok(vec![Change::Remove(key.to_owned())]),
+            },
         };
         // If this is interrupted, and the file comes back meanwhile, it must not look as if the drive had deleted it.
         let leaving =
@@ -295,30 +318,35 @@ impl OperationContext<'_> {
         Ok(self.forget(key))
     }
 
-    /// Returns the etag of a folder, or `Changed` if it contains anything that the plan did not know of.
-    async fn etag_as_seen(&self, key: &str, folder: &Remote) -> Result<String> {
+    /// Returns the etag of a folder, or `Changed` if it contains anything that the plan did not know of. Returns
+    /// `None` if it has entries that the user has excluded, which must stay.
+    async fn etag_as_seen(&self, key: &str, folder: &Remote) -> Result<Option<String>> {
         let about: Value = self.client.call("/files/metadata", &json!({ "id": folder.id })).await?;
         let etag = about["etag"].as_str().context("the server's response contains no etag")?.to_owned();
         // The folder is listed after its etag was read. If the etag is still valid when the folder is deleted,
         // nothing else is deleted with it.
         let mut listed = Tree::new();
         for entry in entries::all(self.client, &folder.id, true).await? {
+            if self.remote.below(entry.path())?.is_some_and(|path| self.remote.excluded().has_by_choice(&path)) {
+                return Ok(None);
+            }
             self.remote.take(&mut listed, entry)?;
         }
         let seen = below(&self.trees.remote, key).map(|(key, remote)| (key.clone(), remote.clone())).collect();
-        if is_as_seen(&listed, &seen) { Ok(etag) } else { Err(Changed.into()) }
+        if is_as_seen(&listed, &seen) { Ok(Some(etag)) } else { Err(Changed.into()) }
     }
 }
 
 /// Returns the argument of an upload. The server only replaces the revision `over`, and only stores data with the
 /// given hash.
-fn new_revision(path: &str, file: &LocalFile, over: Option<&str>) -> Result<Value> {
+fn new_revision(path: &str, file: &LocalFile, over: Option<&str>, executable: bool) -> Result<Value> {
     Ok(json!({
         "path": path,
         "mode": if over.is_some() { "update" } else { "add" },
         "rev": over,
         "content_hash": file.hash,
-        "client_modified": rfc3339(u64::try_from(file.stamp.modified_ns / 1_000_000).unwrap_or(0))?,
+        "client_modified": rfc3339(file.stamp.modified_ns.into())?,
+        "executable": executable,
     }))
 }
 

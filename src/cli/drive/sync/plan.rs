@@ -7,9 +7,17 @@ mod moves;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use time::OffsetDateTime;
+
 use crate::cli::drive::sync::tree::{
     Local, LocalItem, Remote, RemoteItem, Synced, SyncedItem, Trees, ancestors, below,
 };
+
+/// Dates that are closer count as equal, because FAT stores every other second.
+const DATE_STEP_NS: u128 = 2_000_000_000;
+/// The drive stores a new date or executable bit as a new revision, with the contents again. For larger files, that
+/// waits until the contents change.
+const ATTRIBUTES_ALONE_BYTES_MAX: u64 = 256 << 20;
 
 /// An action for the entry with this key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,6 +38,8 @@ pub enum Action {
     },
     /// Both sides are equal. Only the synced state is updated.
     Remember,
+    /// The contents are equal. Gives the local file the date and the executable bit that it has got in the drive.
+    Adjust,
     /// The entry no longer exists on either side. Only the synced state is removed.
     Forget,
     MakeLocal,
@@ -62,7 +72,7 @@ impl Operation {
     pub fn stage(&self) -> Stage {
         match self.action {
             Action::SetAside => Stage::Aside,
-            Action::Remember | Action::Forget => Stage::Memory,
+            Action::Remember | Action::Adjust | Action::Forget => Stage::Memory,
             Action::MakeLocal | Action::MakeRemote => Stage::Folders,
             Action::MoveLocal { .. } | Action::MoveRemote { .. } => Stage::Moves,
             Action::Download | Action::Upload { .. } | Action::Resolve => Stage::Transfers,
@@ -146,6 +156,9 @@ pub(crate) fn decide(trees: &Trees, key: &str) -> Option<Action> {
     };
     let (here, there) = (is_changed_here(trees, key), is_changed_there(trees, key));
     if (!here && !there) || is_same(local, remote) {
+        if let Some(action) = synced.and_then(|synced| follow_attributes(local, remote, synced)) {
+            return Some(action);
+        }
         let now = Synced::of(local, remote)?;
         return synced.is_none_or(|then| now.tells_more_than(then)).then_some(Action::Remember);
     }
@@ -165,6 +178,21 @@ pub(crate) fn decide(trees: &Trees, key: &str) -> Option<Action> {
         (false, true) if !there && is_gone_here(trees, key) => Some(Action::RemoveRemote),
         _ => Some(Action::SetAside),
     }
+}
+
+/// Decides for a file with equal contents on both sides. Only a change since the last sync is repeated, so that a file
+/// system that cannot store a date or the bit does not undo it for the others.
+fn follow_attributes(local: &Local, remote: &Remote, synced: &Synced) -> Option<Action> {
+    let (here, there, (rev, then)) = (&local.file()?.stamp, remote.file()?, synced.file()?);
+    let date_ns = there.date.map(|date| OffsetDateTime::from(date).unix_timestamp_nanos());
+    let date_differs = date_ns.is_some_and(|date_ns| date_ns.abs_diff(here.modified_ns.into()) >= DATE_STEP_NS);
+    if there.rev != rev {
+        return (date_differs || there.executable == Some(!here.executable)).then_some(Action::Adjust);
+    }
+    let has_new_date = here.modified_ns != then.stamp.modified_ns && date_differs;
+    let has_new_bit = here.executable != then.stamp.executable && here.executable != there.executable.unwrap_or(false);
+    let is_sent = (has_new_date || has_new_bit) && here.bytes <= ATTRIBUTES_ALONE_BYTES_MAX;
+    is_sent.then(|| Action::Upload { over: Some(there.rev.clone()) })
 }
 
 fn only_here(trees: &Trees, key: &str, local: &Local) -> Option<Action> {

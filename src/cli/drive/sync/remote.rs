@@ -3,14 +3,16 @@
 //! Invariant: after a successful `refresh` the tree is one consistent state of the drive. If it fails, no plan may be
 //! based on the tree.
 
+use std::path::Path;
+
 use anyhow::{Context, Result, bail};
 use http::StatusCode;
 use serde_json::json;
 
 use super::disk::HIDDEN;
 use super::tree::{Remote, RemoteFile, RemoteItem, Tree, is_below, key, remove_below};
-use crate::cli::drive::client::{DriveClient, Entry, File, Folder, Page, Refused};
-use crate::cli::drive::sync::scan::Excluded;
+use crate::cli::drive::client::{DriveClient, Entry, File, Folder, Page, Refused, is_refused};
+use crate::cli::drive::sync::excluded::Excluded;
 
 const PAGE_ENTRIES: u32 = 2000;
 
@@ -26,15 +28,18 @@ impl RemoteTree {
     /// Opens the folder, and creates it if it does not exist.
     pub async fn open(client: &DriveClient, path: &str, excluded: Excluded) -> Result<Self> {
         let path = path.trim_end_matches('/');
-        if !path.is_empty() {
-            let made = client.call::<Entry>("/files/create_folder", &json!({ "path": path })).await;
-            if let Err(error) = made
-                && error.downcast_ref::<Refused>().is_none_or(|refused| refused.code != "exists")
-            {
-                return Err(error.context(path.to_owned()));
+        let argument = json!({ "path": path });
+        let find = || client.call::<Entry>("/files/metadata", &argument);
+        // It is looked up first, because a member who may only read would be refused even a folder that exists.
+        let found = match find().await {
+            Err(error) if !path.is_empty() && is_refused(&error, "not_found") => {
+                match client.call::<Entry>("/files/create_folder", &argument).await {
+                    Err(error) if !is_refused(&error, "exists") => return Err(error.context(path.to_owned())),
+                    _ => find().await?,
+                }
             }
-        }
-        let found: Entry = client.call("/files/metadata", &json!({ "path": path })).await?;
+            found => found?,
+        };
         let Entry::Folder(folder) = found else { bail!("{path} is a file in the drive, not a folder") };
         let path = folder.path.trim_end_matches('/').to_owned();
         Ok(Self { id: folder.id, path, excluded, cursor: None })
@@ -115,6 +120,14 @@ impl RemoteTree {
         Ok(())
     }
 
+    /// If the patterns have changed, the next `refresh` lists everything again.
+    pub fn read_ignore_file(&mut self, dir: &Path) -> Result<()> {
+        if self.excluded.read_file(dir)? {
+            self.cursor = None;
+        }
+        Ok(())
+    }
+
     pub fn excluded(&self) -> &Excluded {
         &self.excluded
     }
@@ -146,5 +159,11 @@ fn is_gone(error: &anyhow::Error) -> bool {
 }
 
 pub fn remote_file(file: &File) -> RemoteFile {
-    RemoteFile { rev: file.rev.clone(), bytes: file.size, hash: file.content_hash.clone(), date: file.date() }
+    RemoteFile {
+        rev: file.rev.clone(),
+        bytes: file.size,
+        hash: file.content_hash.clone(),
+        date: file.date(),
+        executable: file.executable,
+    }
 }

@@ -21,6 +21,9 @@ pub struct Pair {
     pub user: String,
     /// ID of the folder in the drive.
     pub folder: String,
+    /// The shared folder of another user that it is in. IDs are unique only within one drive.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub root: Option<String>,
 }
 
 pub struct State {

@@ -133,6 +133,8 @@ pub struct Stamp {
     pub modified_ns: i64,
     pub changed_ns: i64,
     pub inode: u64,
+    #[serde(default)]
+    pub executable: bool,
 }
 
 /// Identifies a file or folder after it was renamed. The creation time is included, because inode numbers are reused.
@@ -162,6 +164,8 @@ pub struct RemoteFile {
     /// Content hash. Unknown for files that were uploaded in parts through S3.
     pub hash: Option<String>,
     pub date: Option<SystemTime>,
+    /// `None` if the program that stored the file did not say.
+    pub executable: Option<bool>,
 }
 
 /// The state of an entry when both sides were last in sync.

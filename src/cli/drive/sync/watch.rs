@@ -57,7 +57,8 @@ impl Watch {
     /// Watches the synced folder and `folders`, which are relative to it. Returns whether some of them were not
     /// watched before, so that a scan must look for earlier changes.
     pub fn cover<'a>(&mut self, folders: impl Iterator<Item = &'a str>) -> bool {
-        let flags = WatchFlags::CREATE | WatchFlags::DELETE | WatchFlags::MODIFY | WatchFlags::MOVE;
+        let flags =
+            WatchFlags::CREATE | WatchFlags::DELETE | WatchFlags::MODIFY | WatchFlags::MOVE | WatchFlags::ATTRIB;
         let Some(events) = &self.events else {
             self.is_complete = false;
             return false;

@@ -21,6 +21,7 @@ use crate::files::router::DriveApi;
 use crate::files::{request, text_form};
 use crate::services::Error;
 use crate::services::drive::actor::Actor;
+use crate::services::drive::attributes::Attributes;
 use crate::services::drive::entries::Entry;
 use crate::services::drive::name;
 use crate::services::drive::new_file::{FileClaims, FileTarget};
@@ -74,7 +75,15 @@ impl Commit {
             Some(text) => Some(text_form::parse_time(text).ok_or_else(no_time)?),
             None => None,
         };
-        Ok(FileTarget { path, revises: None, mode, autorename: self.autorename, client_modified_ms, media_type: None })
+        Ok(FileTarget {
+            path,
+            revises: None,
+            mode,
+            autorename: self.autorename,
+            client_modified_ms,
+            media_type: None,
+            attributes: Attributes::default(),
+        })
     }
 
     /// Refuses contents that were there already, if the client wants that to be a conflict. `target`: as requested.

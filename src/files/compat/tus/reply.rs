@@ -195,6 +195,7 @@ fn file_metadata(header: &str) -> error::Result<FileMetadata> {
         client_modified: take(&["client_modified", "mtime"]),
         mime_type: take(&["filetype", "mime_type", "type"]),
         content_hash: None,
+        executable: None,
     })
 }
 

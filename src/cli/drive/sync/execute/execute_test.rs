@@ -10,7 +10,7 @@ fn folder(id: &str) -> Remote {
 }
 
 fn file(id: &str, rev: &str) -> Remote {
-    let file = RemoteFile { rev: rev.into(), bytes: 0, hash: None, date: None };
+    let file = RemoteFile { rev: rev.into(), bytes: 0, hash: None, date: None, executable: None };
     Remote { item: RemoteItem::File(file), ..folder(id) }
 }
 
@@ -33,7 +33,7 @@ fn a_folder_goes_only_with_what_was_seen_in_it() {
 fn what_is_set_aside_is_forgotten_first() {
     let dir = tempfile::tempdir().unwrap();
     let disk = Disk::open(dir.path(), "laptop").unwrap();
-    let pair = Pair { endpoint: "https://drive".into(), user: "ana".into(), folder: "id:1".into() };
+    let pair = Pair { endpoint: "https://drive".into(), user: "ana".into(), folder: "id:1".into(), root: None };
     let state = State::open(&disk.hidden("state.redb"), &pair).unwrap();
     let synced = Synced {
         local_path: "a".into(),
@@ -56,9 +56,9 @@ fn what_is_set_aside_is_forgotten_first() {
 fn an_upload_says_what_it_replaces_and_what_it_must_be() {
     let stamp = Stamp { modified_ns: 1_500_000_000, ..Stamp::default() };
     let file = LocalFile { stamp, hash: "ab".into(), hashed_ns: 0 };
-    let said = |over| new_revision("/a", &file, over).unwrap().to_string();
+    let said = |over| new_revision("/a", &file, over, true).unwrap().to_string();
     expect_test::expect![[r#"
-        {"client_modified":"1970-01-01T00:00:01.5Z","content_hash":"ab","mode":"add","path":"/a","rev":null}
-        {"client_modified":"1970-01-01T00:00:01.5Z","content_hash":"ab","mode":"update","path":"/a","rev":"7"}"#]]
+        {"client_modified":"1970-01-01T00:00:01.5Z","content_hash":"ab","executable":true,"mode":"add","path":"/a","rev":null}
+        {"client_modified":"1970-01-01T00:00:01.5Z","content_hash":"ab","executable":true,"mode":"update","path":"/a","rev":"7"}"#]]
     .assert_eq(&format!("{}\n{}", said(None), said(Some("7"))));
 }

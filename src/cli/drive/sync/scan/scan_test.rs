@@ -3,7 +3,7 @@
 use std::os::unix::fs::symlink;
 
 use super::{scan, stamp};
-use crate::cli::drive::sync::scan::Excluded;
+use crate::cli::drive::sync::excluded::Excluded;
 use crate::cli::drive::sync::tree::{LocalFile, Proof, Stamp, Trees};
 
 fn seen(trees: &Trees) -> Vec<&str> {

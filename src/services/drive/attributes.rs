@@ -1,0 +1,68 @@
+//! Attributes that a file has on a client's disk and that the record of a revision has no field for.
+//! Owns: their form in the revision's user metadata, which S3 clients see, and when they alone make a new revision.
+
+use onggi_cluster::metadata::object::Pairs;
+use onggi_cluster::metadata::object::command::WriteCondition;
+use onggi_cluster::metadata::outcome::Refusal;
+use onggi_cluster::metadata::tree::command::{At, WriteMode};
+use onggi_cluster::metadata::tree::{EntryKind, RevisionRecord};
+
+use super::DriveService;
+use super::actor::Actor;
+use super::new_file::FileTarget;
+use crate::services::error::{Error, Result};
+
+const EXECUTABLE: &str = "executable";
+/// In seconds since 1970, as rclone reads and writes it.
+const MODIFIED: &str = "mtime";
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Attributes {
+    /// `None` if the client did not say.
+    pub executable: Option<bool>,
+    /// How long before 1970 the file was modified. Its `client_modified_ms` is then 0.
+    pub before_1970_seconds: Option<u64>,
+}
+
+impl Attributes {
+    pub fn of(revision: &RevisionRecord) -> Self {
+        let value = |name| revision.headers.user_metadata.iter().find(|(of, _)| of == name).map(|(_, value)| value);
+        let modified = value(MODIFIED).filter(|_| revision.client_modified_ms == Some(0));
+        Self {
+            executable: value(EXECUTABLE).and_then(|value| value.parse().ok()),
+            before_1970_seconds: modified.and_then(|value| value.strip_prefix('-')?.parse().ok()),
+        }
+    }
+
+    pub(super) fn user_metadata(self) -> Pairs {
+        let executable = self.executable.map(|executable| (EXECUTABLE.to_owned(), executable.to_string()));
+        let modified = self.before_1970_seconds.map(|seconds| (MODIFIED.to_owned(), format!("-{seconds}")));
+        executable.into_iter().chain(modified).collect()
+    }
+}
+
+impl DriveService {
+    /// An update with the same contents changes nothing. But a client that sends `executable` keeps attributes in step,
+    /// so its update is written if the time or an attribute differs. Only another revision with the same contents can be
+    /// replaced in place of the one that it names.
+    pub(super) async fn mode_of(&self, actor: &Actor, target: &FileTarget) -> Result<WriteMode> {
+        let (WriteMode::Update { rev }, Some(_), false) =
+            (&target.mode, target.attributes.executable, target.autorename)
+        else {
+            return Ok(target.mode.clone());
+        };
+        let kind = match self.entry(actor, At::Path(target.path.clone())).await {
+            Err(Error::Refused(Refusal::NoSuchEntry)) => None,
+            found => Some(found?.record.kind),
+        };
+        let differs = |head: &RevisionRecord| {
+            (head.client_modified_ms, Attributes::of(head)) != (target.client_modified_ms, target.attributes)
+        };
+        Ok(match kind {
+            Some(EntryKind::File(file)) if file.head.rev == *rev && differs(&file.head) => {
+                WriteMode::Replace(WriteCondition::MustMatch(vec![file.head.etag]))
+            }
+            _ => target.mode.clone(),
+        })
+    }
+}

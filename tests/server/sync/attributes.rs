@@ -1,0 +1,63 @@
+//! Dates and the executable bit, which come along with files and also change without their contents.
+
+use std::fs::{self, File, Permissions};
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::Path;
+
+use serde_json::json;
+use time::OffsetDateTime;
+
+use super::machine::{Machine, random_bytes};
+use crate::drive::client::Client;
+use crate::node::Node;
+
+fn set(path: &Path, (seconds, is_executable): (i64, bool)) {
+    File::open(path).unwrap().set_modified(OffsetDateTime::from_unix_timestamp(seconds).unwrap().into()).unwrap();
+    fs::set_permissions(path, Permissions::from_mode(if is_executable { 0o755 } else { 0o644 })).unwrap();
+}
+
+fn of(path: &Path) -> (i64, bool) {
+    let found = path.metadata().unwrap();
+    (found.mtime(), found.mode() & 0o100 != 0)
+}
+
+#[tokio::test]
+async fn a_date_and_the_executable_bit_follow_without_new_contents() {
+    let node = Node::start(&[]);
+    let ana = Client::of(&node, "ana").await;
+    let (one, two) = (Machine::of(&node, "ana", "one"), Machine::of(&node, "ana", "two"));
+    // The second one goes through an upload session when it changes.
+    let names = ["small", "large"];
+    one.write("small", b"#!/bin/sh");
+    one.write("large", &random_bytes(1, 5 << 20));
+    for (from, to, wanted) in
+        [(&one, &two, (1_100_000_000, true)), (&two, &one, (-400_000_000, true)), (&one, &two, (-400_000_000, false))]
+    {
+        names.iter().for_each(|name| set(&from.at(name), wanted));
+        from.sync();
+        to.sync();
+        assert_eq!(names.map(|name| of(&to.at(name))), [wanted; 2]);
+    }
+    one.sync();
+    two.sync();
+    assert_eq!(ana.call("/files/metadata", json!({ "path": "/Docs/large" })).await.ok()["revisions"], 3);
+
+    // A program that knows nothing of the bit does not take it away.
+    set(&one.at("small"), (1_100_000_000, true));
+    one.sync();
+    ana.put("/Docs/small", "&mode=overwrite", b"edited on the page").await.ok();
+    one.sync();
+    assert_eq!((one.read("small"), of(&one.at("small")).1), (b"edited on the page".to_vec(), true));
+}
+
+#[tokio::test]
+async fn put_and_get_carry_them_too() {
+    let node = Node::start(&[]);
+    let _ana = Client::of(&node, "ana").await;
+    let one = Machine::of(&node, "ana", "one");
+    one.write("tool", b"#!/bin/sh");
+    set(&one.at("tool"), (-400_000_000, true));
+    assert!(one.command().arg("put").arg(one.at("tool")).output().unwrap().status.success());
+    assert!(one.command().args(["get", "/tool", "--to"]).arg(one.at("got")).output().unwrap().status.success());
+    assert_eq!(of(&one.at("got/tool")), (-400_000_000, true));
+}

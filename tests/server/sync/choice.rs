@@ -1,0 +1,94 @@
+//! What is synced: the ignore file, chosen subfolders, and folders that others share.
+
+use std::fs;
+use std::process::Output;
+
+use serde_json::json;
+
+use super::machine::{Machine, random_bytes};
+use crate::drive::client::Client;
+use crate::node::{Node, error_of};
+use crate::until::until;
+
+fn names(machine: &Machine) -> Vec<String> {
+    machine.tree().into_keys().collect()
+}
+
+fn succeeds(output: &Output) {
+    assert!(output.status.success(), "{}", error_of(output));
+}
+
+#[tokio::test]
+async fn a_running_sync_follows_its_ignore_file() {
+    let node = Node::start(&[]);
+    let ana = Client::of(&node, "ana").await;
+    let one = Machine::of(&node, "ana", "one");
+    ana.put("/Docs/there.log", "", b"there").await.ok();
+    one.write(".onggiignore", b"*.log\n");
+    one.write("here.log", b"here");
+    let _running = one.watch();
+    until("the ignore file arrives", async || ana.get("/Docs/.onggiignore").await.body == "*.log\n").await;
+    ana.put("/Docs/later.txt", "", b"later").await.ok();
+    until("a later file arrives", async || one.at("later.txt").exists()).await;
+    assert_eq!(names(&one), [".onggiignore", "here.log", "later.txt"]);
+    assert_eq!(ana.paths("/Docs").await, ["/Docs/.onggiignore", "/Docs/later.txt", "/Docs/there.log"]);
+    one.write(".onggiignore", b"");
+    until("both logs arrive", async || one.at("there.log").exists() && ana.get("/Docs/here.log").await.body == "here")
+        .await;
+}
+
+#[tokio::test]
+async fn what_was_not_chosen_is_neither_fetched_nor_deleted() {
+    let node = Node::start(&[]);
+    let ana = Client::of(&node, "ana").await;
+    let one = Machine::of(&node, "ana", "one");
+    for path in ["Photos/2025/a.jpg", "Photos/2026/b.jpg", "Work/c.txt"] {
+        ana.put(&format!("/Docs/{path}"), "", b"x").await.ok();
+    }
+    let sync = |only: &str| succeeds(&one.sync_command().args(["--once", "--only", only]).output().unwrap());
+    sync("Work");
+    assert_eq!(names(&one), ["Work", "Work/c.txt"]);
+    // A folder that is no longer chosen can be deleted here to make room.
+    fs::remove_dir_all(one.at("Work")).unwrap();
+    sync("photos/2026");
+    assert_eq!(names(&one), ["Photos", "Photos/2026", "Photos/2026/b.jpg"]);
+    fs::remove_dir_all(one.at("Photos")).unwrap();
+    sync("photos/2026");
+    one.sync();
+    assert_eq!(names(&one), ["Photos", "Photos/2025", "Photos/2025/a.jpg", "Work", "Work/c.txt"]);
+}
+
+#[tokio::test]
+async fn a_shared_folder_is_synced_as_far_as_the_role_allows() {
+    let node = Node::start(&[]);
+    let (ana, _bob) = (Client::of(&node, "ana").await, Client::of(&node, "bob").await);
+    let bobs = Machine::of(&node, "bob", "laptop");
+    ana.put("/Team/Docs/plan.txt", "", b"plan").await.ok();
+    let set_role =
+        async |role: &str| ana.call("/members/set", json!({ "path": "/Team", "user": "bob", "role": role })).await.ok();
+    let sync = || bobs.sync_command().args(["--once", "--in", "ana/Team"]).output().unwrap();
+    set_role("viewer").await;
+    succeeds(&sync());
+    let mut large = random_bytes(1, 17 << 20);
+    bobs.write("large", &large);
+    assert!(error_of(&sync()).contains("not synced: large"));
+
+    set_role("editor").await;
+    succeeds(&sync());
+    large[7] ^= 1;
+    bobs.write("large", &large);
+    fs::create_dir(bobs.at("F")).unwrap();
+    fs::rename(bobs.at("plan.txt"), bobs.at("F/plan.txt")).unwrap();
+    succeeds(&sync());
+    assert_eq!(ana.paths("/Team/Docs").await, ["/Team/Docs/F/", "/Team/Docs/F/plan.txt", "/Team/Docs/large"]);
+    assert!(ana.get("/Team/Docs/large").await.body == large, "the contents differ");
+    fs::remove_dir_all(bobs.at("F")).unwrap();
+    succeeds(&sync());
+    assert_eq!(ana.paths("/Team/Docs").await, ["/Team/Docs/large"]);
+
+    // Neither the user's own drive nor the end of the membership is taken for a deletion.
+    assert!(error_of(&bobs.run_sync()).contains("already synced with another folder"));
+    ana.call("/members/remove", json!({ "path": "/Team", "user": "bob" })).await.ok();
+    assert!(!sync().status.success());
+    assert_eq!(names(&bobs), ["large"]);
+}
