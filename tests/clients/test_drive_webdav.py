@@ -1,11 +1,15 @@
-"""WebDAV with litmus, rclone and Nextcloud's sync client, and the requests that these do not send."""
+"""WebDAV with litmus, rclone, cadaver and mounts, and the requests that these do not send."""
 
 import hashlib
 import os
+import pty
 import re
+import shutil
 import subprocess
+import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from pathlib import Path
 from urllib.parse import parse_qsl, urlsplit
 
 import pytest
@@ -65,46 +69,11 @@ def test_litmus(dav, tmp_path):
     assert re.findall(r"of \d+ tests run: \d+ passed, (\d+) failed", done.stdout) == ["0"] * 5, done.stdout
 
 
-def test_two_nextcloud_clients_follow_each_other(dav, tmp_path):
-    first, second = tmp_path / "first", tmp_path / "second"
-    for folder in (first / "a/empty", second):
-        folder.mkdir(parents=True)
-
-    def sync(folder):
-        """Returns the requests that it took."""
-        before = len(dav.server.log.read_text())
-        command = ["nextcloudcmd", "--trust", "--non-interactive", "-u", dav.user.name, "-p", dav.password, folder, dav.server.web]
-        environment = {"HOME": str(tmp_path), "LANG": "C.UTF-8", "OWNCLOUD_CHUNK_SIZE": str(5 * MIB), "PATH": os.environ["PATH"]}
-        done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=300, check=False)
-        assert done.returncode == 0, done.stderr[-4000:]
-        return re.findall(rf'user="{dav.user.name}" .*method=(\w+) path="/remote', dav.server.log.read_text()[before:])
-
-    def files(folder):
-        found = [file for file in folder.rglob("*") if not file.name.startswith(".sync_")]
-        return {str(file.relative_to(folder)): file.is_file() and (file.read_bytes(), int(file.stat().st_mtime)) for file in found}
-
-    def write(file, data, time):
-        file.write_bytes(data)
-        os.utime(file, (time, time))
-
-    for name, data in {"a/옹기 100% #&+.txt": b"jar", "nothing": b"", "large": payload(12 * MIB), "gone": b"x", "both": b"old"}.items():
-        write(first / name, data, 1_600_000_000)
-    assert "MOVE" in sync(first), "the large file goes in chunks"
-    sync(second)
-    assert files(first) == files(second) and dav.drive.get("/large") == payload(12 * MIB)
-
-    (second / "a").rename(second / "b")
-    (second / "gone").unlink()
-    write(second / "large", payload(11 * MIB, 1), 1_600_000_100)
-    write(second / "both", b"of the second", 1_600_000_100)
-    write(first / "both", b"of the first", 1_600_000_200)
-    sync(second)
-    assert sync(first).count("GET") == 2, "a folder that was moved is not fetched again"
-    (conflict,) = first.glob("both (conflicted*")
-    assert conflict.read_bytes() == b"of the first"
-    conflict.unlink()
-    assert files(first) == files(second) and "b/empty" in files(first) and "gone" not in files(first)
-    assert set(sync(second)) == {"PROPFIND"}
+def rclone_remote(dav):
+    """Returns the variables that define the remote `dav:`."""
+    secret = subprocess.run(["rclone", "obscure", dav.password], capture_output=True, text=True, check=True).stdout.strip()
+    settings = {"TYPE": "webdav", "URL": dav.url, "VENDOR": "nextcloud", "USER": dav.user.name, "PASS": secret}
+    return {f"RCLONE_CONFIG_DAV_{name}": value for name, value in settings.items()}
 
 
 def test_rclone_syncs_a_tree_with_its_times(dav, tmp_path):
@@ -113,10 +82,7 @@ def test_rclone_syncs_a_tree_with_its_times(dav, tmp_path):
     for name, size in {"empty": 0, "sub folder/한글 %41.txt": 100, "large": 25 * MIB}.items():
         (source / name).write_bytes(payload(size))
         os.utime(source / name, (1_500_000_000, 1_500_000_000))
-    secret = subprocess.run(["rclone", "obscure", dav.password], capture_output=True, text=True, check=True).stdout.strip()
-    settings = {"TYPE": "webdav", "URL": dav.url, "VENDOR": "nextcloud", "USER": dav.user.name, "PASS": secret}
-    environment = {f"RCLONE_CONFIG_DAV_{name}": value for name, value in settings.items()}
-    run = dav.server.endpoint.runner(tmp_path)
+    environment, run = rclone_remote(dav), dav.server.endpoint.runner(tmp_path)
 
     def rclone(*arguments):
         return run("rclone", "--ca-cert", dav.user.ca_file, "--retries", "1", *arguments, **environment)
@@ -128,6 +94,111 @@ def test_rclone_syncs_a_tree_with_its_times(dav, tmp_path):
     rclone("sync", "dav:moved", tmp_path / "back")
     assert describe_tree(tmp_path / "back") == describe_tree(source)
     assert [(tmp_path / "back" / name).stat().st_mtime for name in ("empty", "large")] == [1_400_000_000, 1_500_000_000]
+
+
+def test_cadaver(dav, tmp_path):
+    (tmp_path / "jar.txt").write_text("glaze")
+    (tmp_path / ".netrc").write_text(f"machine 127.0.0.1 login {dav.user.name} password {dav.password}\n")
+    steps = ["mkcol kiln", "cd kiln", "put jar.txt", "lock jar.txt", "propset jar.txt colour brown", "put jar.txt", "unlock jar.txt"]
+    steps += ["copy jar.txt copy.txt", "move copy.txt lid.txt", "delete jar.txt", "ls", "get lid.txt back.txt"]
+    # It asks whether to trust a certificate only at a terminal.
+    keyboard, terminal = pty.openpty()
+    os.write(keyboard, "\n".join(["y", *steps, "quit", ""]).encode())
+    environment = {"HOME": str(tmp_path), "PATH": os.environ["PATH"]}
+    done = subprocess.run(["cadaver", dav.url], stdin=terminal, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=120, check=True)
+    os.close(keyboard)
+    os.close(terminal)
+    assert done.stdout.count("succeeded.") == len(steps) - 1, done.stdout
+    assert (tmp_path / "back.txt").read_text() == "glaze" and list(dav.drive.tree()) == ["/kiln", "/kiln/lid.txt"]
+
+
+def need_fuse(what):
+    with tempfile.TemporaryDirectory() as folder:
+        may_mount = subprocess.run(["mount", "-t", "tmpfs", "probe", folder], capture_output=True, check=False).returncode == 0
+        if may_mount:
+            subprocess.run(["umount", folder], check=True)
+    try:
+        os.close(os.open("/dev/fuse", os.O_RDWR))
+    except OSError:
+        may_mount = False
+    if not may_mount:
+        pytest.skip(f"NOT TESTED: {what} (needs root, mounts and /dev/fuse)")
+
+
+def work_in(dav, mounted):
+    assert (mounted / "there/large").read_bytes() == payload(3 * MIB)
+    (mounted / "new folder").mkdir()
+    (mounted / "new folder/옹기.txt").write_bytes(b"jar")
+    wait_until("the file has arrived", lambda: dav.ask("GET", "/new folder/옹기.txt").content == b"jar")
+    (mounted / "there/large").rename(mounted / "new folder/moved")
+    (mounted / "there").rmdir()
+    assert list(dav.drive.tree()) == ["/new folder", "/new folder/moved", "/new folder/옹기.txt"]
+
+
+def test_rclone_mount(dav, tmp_path):
+    need_fuse("rclone mount")
+    dav.drive.put("/there/large", payload(3 * MIB))
+    mounted = tmp_path / "mounted"
+    mounted.mkdir()
+    command = ["rclone", "mount", "--ca-cert", dav.user.ca_file, "--vfs-cache-mode", "writes", "--vfs-write-back", "0s", "dav:", mounted]
+    with subprocess.Popen(command, env=rclone_remote(dav) | {"HOME": str(tmp_path), "PATH": os.environ["PATH"]}) as rclone:
+        try:
+            wait_until("it is mounted", mounted.is_mount)
+            work_in(dav, mounted)
+            assert sorted(os.listdir(mounted / "new folder")) == ["moved", "옹기.txt"]
+        finally:
+            rclone.terminate()
+
+
+def test_davfs2(dav):
+    need_fuse("davfs2")
+    dav.drive.put("/there/large", payload(3 * MIB))
+    # Its daemon runs as a user of its own, who must reach the cache.
+    with tempfile.TemporaryDirectory() as name:
+        folder = Path(name)
+        folder.chmod(0o755)
+        mounted, cache = folder / "mounted", folder / "cache"
+        mounted.mkdir()
+        cache.mkdir()
+        shutil.chown(cache, "root", "davfs2")
+        cache.chmod(0o775)
+        shutil.copy(dav.user.ca_file, folder / "ca.pem")
+        (folder / "ca.pem").chmod(0o644)
+        (folder / "conf").write_text(f"trust_ca_cert {folder / 'ca.pem'}\ncache_dir {cache}\ndelay_upload 0\nbuf_size 256\n")
+        command = ["mount", "-t", "davfs", "-o", f"conf={folder / 'conf'},username={dav.user.name}", dav.url, mounted]
+        subprocess.run(command, input=f"{dav.password}\n", text=True, timeout=120, check=True)
+        try:
+            work_in(dav, mounted)
+            assert sorted(os.listdir(mounted / "new folder")) == ["moved", "옹기.txt"]
+        finally:
+            subprocess.run(["umount", mounted], timeout=120, check=True)
+
+
+def test_curl_sees_the_refusal_of_a_large_upload_over_http2(dav, tmp_path):
+    def curl(size, *more):
+        (tmp_path / "large").write_bytes(payload(size))
+        command = ["curl", "-sS", "--http2", "--noproxy", "*", "--cacert", dav.user.ca_file, "-o", os.devnull, "-w", "%{http_version} %{http_code}"]
+        command += ["-m", "60", "-T", tmp_path / "large", f"{dav.url}/large", *more]
+        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        return done.stdout + done.stderr
+
+    login = f"{dav.user.name}:{dav.password}"
+    assert [curl(20 * MIB, "-u", f"{login}wrong"), curl(20 * MIB, "-u", login, "-H", 'If-Match: "other"')] == ["2 401", "2 412"]
+    assert [curl(3 * MIB), curl(3 * MIB, "--anyauth", "-u", login)] == ["2 401", "2 201"]
+
+
+def test_a_move_with_a_condition_takes_no_newer_contents(dav):
+    """Each round lets an upload and a move race. Whichever wins, the move must not take what it has not seen."""
+    with ThreadPoolExecutor(4) as pool:
+        for number in range(40):
+            tag = dav.ask("PUT", f"/{number}", b"seen").headers["ETag"]
+            dav.status("PUT", f"/to {number}", b"replaced first, which takes a while")
+            upload = pool.submit(dav.drive.put, f"/{number}", b"newer")
+            status = dav.status("MOVE", f"/{number}", Destination=f"{dav.url}/to%20{number}", If_Match=tag)
+            upload.result()
+            assert (status, dav.drive.get(f"/to {number}")[:8]) in [(204, b"seen"), (412, b"replaced")]
+    tag = dav.ask("HEAD", "/0").headers["ETag"]
+    assert dav.status("MOVE", "/0", Destination=f"{dav.url}/moved", If_Match=tag) == 201
 
 
 def test_conditions_and_checksums_hold(dav):
@@ -181,6 +252,16 @@ def test_chunks_may_come_at_once_and_again(dav):
 
     assert [finish(stale, 3 * MIB), finish(current, 4 * MIB), finish(current, 3 * MIB), finish(current, 3 * MIB)] == [412, 400, 204, 201]
     assert dav.drive.get("/file") == b"".join(chunks)
+
+
+def test_the_name_of_a_transfer_may_be_used_again(dav):
+    """rclone names a transfer by the path of its file, and the app for Android by its contents."""
+    transfer = f"{dav.server.web}/remote.php/dav/uploads/{dav.user.name}/same"
+    for name in ("first", "second", None):
+        assert dav.status("MKCOL", transfer) == 201
+        assert [dav.status("PUT", f"{transfer}/{number}", f"{name} {number};") for number in (1, 2)] == [201, 201]
+        assert dav.status("MOVE", f"{transfer}/.file", Destination=f"{dav.url}/{name}") == 201 if name else dav.status("DELETE", transfer) == 204
+    assert [dav.drive.get("/first"), dav.drive.get("/second")] == [b"first 1;first 2;", b"second 1;second 2;"]
 
 
 def test_a_long_listing_is_whole(dav):

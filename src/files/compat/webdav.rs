@@ -6,10 +6,14 @@
 mod chunks;
 mod document;
 mod entries;
+mod listing;
 mod locks;
 mod nextcloud;
 mod properties;
+mod shares;
+mod trash;
 mod upload;
+mod versions;
 
 use axum::Router;
 use axum::body::Body;
@@ -53,7 +57,7 @@ pub fn router() -> Router<DriveApi> {
 
 /// Returns whether a path belongs here, for the access log and metrics.
 pub fn owns(path: &str) -> bool {
-    ["/remote.php/", "/ocs/", "/status.php"].iter().any(|prefix| path.starts_with(prefix))
+    ["/remote.php/", "/ocs/", "/status.php", "/index.php/204"].iter().any(|prefix| path.starts_with(prefix))
 }
 
 /// What an address names.
@@ -63,6 +67,12 @@ enum Place {
     Entry { base: String, path: TreePath },
     /// An upload in chunks, or one of its files.
     Transfer { transfer: String, file: Option<String> },
+    /// The trash, or what is below it.
+    Trash { names: Vec<String> },
+    /// The revisions of a file, or one of them.
+    Versions { file: String, version: Option<String> },
+    /// What is moved here is restored.
+    Restore,
 }
 
 /// A request of an authenticated user.
@@ -126,6 +136,10 @@ fn not_allowed(message: &str) -> DriveError {
     DriveError::new(StatusCode::METHOD_NOT_ALLOWED, "not_allowed", message)
 }
 
+fn not_implemented(message: &str) -> DriveError {
+    DriveError::new(StatusCode::NOT_IMPLEMENTED, "not_implemented", message)
+}
+
 fn forbidden(message: &str) -> DriveError {
     DriveError::new(StatusCode::FORBIDDEN, "denied", message)
 }
@@ -142,13 +156,18 @@ impl Place {
             address.split('/').filter(|part| !part.is_empty()).map(decode).collect::<std::result::Result<Vec<_>, _>>();
         let parts = parts.map_err(|_| DriveError::invalid("the address is not UTF-8"))?;
         let (base, names) = match &parts.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-            ["remote.php", "dav", "files" | "uploads", owner, ..] if *owner != user => {
+            ["remote.php", "dav", "files" | "uploads" | "trashbin" | "versions", owner, ..] if *owner != user => {
                 return Err(forbidden("this address is of another user"));
             }
             ["remote.php", "dav", "files", _, ..] => parts.split_at(4),
             ["remote.php", "webdav", ..] => parts.split_at(2),
             ["remote.php", "dav", "uploads", _, transfer, file @ ..] if file.len() < 2 => {
                 return Ok(Self::Transfer { transfer: (*transfer).to_owned(), file: parts.get(5).cloned() });
+            }
+            ["remote.php", "dav", "trashbin" | "versions", _, "restore", ..] => return Ok(Self::Restore),
+            ["remote.php", "dav", "trashbin", _, "trash", ..] => return Ok(Self::Trash { names: parts[5..].to_vec() }),
+            ["remote.php", "dav", "versions", _, "versions", file, version @ ..] if version.len() < 2 => {
+                return Ok(Self::Versions { file: (*file).to_owned(), version: parts.get(6).cloned() });
             }
             _ => return Err(DriveError::not_found(format!("the drive is at /remote.php/dav/files/{user}"))),
         };
@@ -174,6 +193,9 @@ impl Asked<'_> {
         let (base, path) = match place {
             Place::Entry { base, path } => (base, path),
             Place::Transfer { transfer, file } => return chunks::answer(self, &transfer, file.as_deref(), body).await,
+            Place::Trash { names } => return trash::answer(self, &names, body).await,
+            Place::Versions { file, version } => return versions::answer(self, &file, version.as_deref(), body).await,
+            Place::Restore => return Err(not_allowed("this address is only the destination of a MOVE")),
         };
         match method {
             "PROPFIND" => properties::find(self, &base, path, body).await,
@@ -185,7 +207,7 @@ impl Asked<'_> {
             "COPY" | "MOVE" => entries::copy_or_move(self, path).await,
             "LOCK" => locks::lock(self, &base, path, body).await,
             "UNLOCK" => locks::unlock(self, path).await,
-            _ => Err(DriveError::new(StatusCode::NOT_IMPLEMENTED, "not_implemented", "the method is not supported")),
+            _ => Err(not_implemented("the method is not supported")),
         }
     }
 
@@ -227,8 +249,15 @@ impl Asked<'_> {
         }
     }
 
-    /// The host is not compared, because a proxy may have changed that of the request.
     fn destination(&self) -> Result<TreePath> {
+        match self.destination_place()? {
+            Place::Entry { path, .. } => Ok(path),
+            _ => Err(forbidden("the destination is not in the drive")),
+        }
+    }
+
+    /// The host is not compared, because a proxy may have changed that of the request.
+    fn destination_place(&self) -> Result<Place> {
         let address =
             self.header("destination").ok_or_else(|| DriveError::invalid("the header Destination is missing"))?;
         let path = match address.parse::<Uri>() {
@@ -236,9 +265,10 @@ impl Asked<'_> {
             _ => return Err(DriveError::invalid("the header Destination is no percent-encoded address")),
         };
         match Place::parse(&path, &self.actor.principal.name) {
-            Ok(Place::Entry { path, .. }) => Ok(path),
-            Err(error) if error.status != StatusCode::NOT_FOUND => Err(error),
-            _ => Err(forbidden("the destination is not in the drive")),
+            Err(error) if error.status == StatusCode::NOT_FOUND => {
+                Err(forbidden("the destination is not in the drive"))
+            }
+            parsed => parsed,
         }
     }
 
@@ -269,6 +299,8 @@ mod tests {
             ("/remote.php/dav/uploads/ann@kiln/7/.file", r#"Transfer { transfer: "7", file: Some(".file") }"#),
             ("/remote.php/dav/files/bob/a", "403"),
             ("/remote.php/dav/uploads/bob/7", "403"),
+            ("/remote.php/dav/trashbin/bob/trash", "403"),
+            ("/remote.php/dav/versions/bob/versions/7", "403"),
             ("/remote.php/webdav/a%2Fb", "422"),
             ("/remote.php/webdav/%2E%2E/bob", "422"),
             ("/remote.php/webdav/%FF", "400"),

@@ -1,6 +1,8 @@
 //! Nextcloud's uploads in chunks: MKCOL makes a transfer, each PUT adds a chunk, MOVE of `.file` ends it.
-//! A transfer is an upload session, whose id is made from its name. Chunks are in place as they arrive, so nothing is
-//! assembled at the end.
+//! A transfer is an upload session. Chunks are in place as they arrive, so nothing is assembled at the end. A client that
+//! comes back lists the chunks with PROPFIND, and sends the rest.
+//! Invariant: every transfer has a session with a new id, though clients use names again: a stored file keeps its parts
+//! under the id of its session.
 
 use std::time::Duration;
 
@@ -13,13 +15,15 @@ use onggi_cluster::metadata::tree::SessionKind;
 use sha2::{Digest, Sha256};
 use tokio::time::{Instant, sleep};
 
-use crate::files::compat::webdav::{Asked, not_allowed, precondition_failed, properties, upload};
+use crate::files::compat::webdav::listing::{self, Row};
+use crate::files::compat::webdav::{Asked, not_allowed, precondition_failed, upload};
 use crate::files::error::{DriveError, Result};
 use crate::files::request;
-use crate::services::Error;
+use crate::services::drive::name::path_text;
 use crate::services::drive::new_file::FileClaims;
 use crate::services::drive::session::{NewSession, Piece, Session};
 use crate::services::drive::session_details::SessionDetails;
+use crate::services::{self, Error};
 
 /// How long a chunk waits for those before it, which some clients send at the same time.
 const TURN_TIME_MAX: Duration = Duration::from_secs(45);
@@ -33,26 +37,64 @@ enum Position {
     Number(u64),
 }
 
-pub async fn answer(asked: &Asked<'_>, transfer: &str, file: Option<&str>, body: Body) -> Result<Response> {
-    let mut id = UploadId([0; 16]);
-    id.0.copy_from_slice(&Sha256::digest(format!("transfer {transfer}"))[..16]);
-    match (asked.head.method.as_str(), file) {
-        ("MKCOL", None) => {
-            begin(asked, id, total_bytes(asked)?).await?;
-            Ok(StatusCode::CREATED.into_response())
+/// The name of a transfer, as the id of an empty session. Its `path` is the id of the session that has the chunks.
+#[derive(Clone, Copy)]
+struct Transfer(UploadId);
+
+impl Transfer {
+    fn named(name: &str) -> Self {
+        let mut id = UploadId([0; 16]);
+        id.0.copy_from_slice(&Sha256::digest(format!("name of the transfer {name}"))[..16]);
+        Self(id)
+    }
+
+    async fn find(self, asked: &Asked<'_>) -> Result<Option<Session>> {
+        let name = present(asked.drive.session(&asked.actor, self.0).await)?;
+        let Some(id) = name.and_then(|name| UploadId::parse(&name.details.path?)) else { return Ok(None) };
+        present(asked.drive.session(&asked.actor, id).await)
+    }
+
+    async fn session(self, asked: &Asked<'_>) -> Result<Session> {
+        Ok(self.find(asked).await?.ok_or(Error::Refused(Refusal::NoSuchSession))?)
+    }
+
+    async fn end(self, asked: &Asked<'_>, session: Option<&Session>) -> Result<()> {
+        for id in session.map(|session| session.record.session).into_iter().chain([self.0]) {
+            present(asked.drive.abort_session(&asked.actor, id).await)?;
         }
-        // The names of chunks are not kept, so a client that comes back finds none, and begins again.
+        Ok(())
+    }
+
+    async fn begin(self, asked: &Asked<'_>, details: SessionDetails, bytes: Option<u64>) -> Result<()> {
+        let (drive, actor, kind) = (asked.drive, &asked.actor, SessionKind::Sequential);
+        let id = drive.create_session(actor, NewSession { details, kind, bytes }).await?;
+        let details = SessionDetails { path: Some(id.to_string()), ..SessionDetails::default() };
+        Ok(drive.create_session_as(actor, self.0, NewSession { details, kind, bytes: Some(0) }).await.map(drop)?)
+    }
+}
+
+fn present<T>(outcome: services::Result<T>) -> Result<Option<T>> {
+    match outcome {
+        Err(Error::Refused(Refusal::NoSuchSession)) => Ok(None),
+        outcome => Ok(Some(outcome?)),
+    }
+}
+
+pub async fn answer(asked: &Asked<'_>, transfer: &str, file: Option<&str>, body: Body) -> Result<Response> {
+    let transfer = Transfer::named(transfer);
+    match (asked.head.method.as_str(), file) {
+        ("MKCOL", None) => make(asked, transfer).await,
         ("PROPFIND", None) => {
-            asked.drive.session(&asked.actor, id).await?;
-            Ok(properties::empty_folder(asked.head.uri.path()))
+            let chunks = chunks(asked, &transfer.session(asked).await?).await?;
+            listing::answer(asked, body, Row::folder(String::new()), listing::all(chunks)).await
         }
         ("DELETE", None) => {
-            asked.drive.abort_session(&asked.actor, id).await?;
+            transfer.end(asked, Some(&transfer.session(asked).await?)).await?;
             Ok(StatusCode::NO_CONTENT.into_response())
         }
-        ("PUT", Some(name)) => put(asked, id, Position::of(name, asked.header("oc-chunk-offset"))?, body).await,
-        ("MOVE", Some(".file")) => finish(asked, id).await,
-        _ => Err(not_allowed("a transfer takes MKCOL, PUT of chunks, MOVE of .file, and DELETE")),
+        ("PUT", Some(name)) => put(asked, transfer, Position::of(name, asked.header("oc-chunk-offset"))?, body).await,
+        ("MOVE", Some(".file")) => finish(asked, transfer).await,
+        _ => Err(not_allowed("a transfer takes MKCOL, PROPFIND, PUT of chunks, MOVE of .file, and DELETE")),
     }
 }
 
@@ -61,14 +103,28 @@ fn total_bytes(asked: &Asked<'_>) -> Result<Option<u64>> {
     total.map_err(|_| DriveError::invalid("OC-Total-Length must be a number"))
 }
 
-/// Drops what an earlier transfer of this name has left.
-async fn begin(asked: &Asked<'_>, id: UploadId, bytes: Option<u64>) -> Result<()> {
-    match asked.drive.abort_session(&asked.actor, id).await {
-        Ok(()) | Err(Error::Refused(Refusal::NoSuchSession)) => {}
-        Err(error) => return Err(error.into()),
+/// Apps for phones ask for the transfer again before they continue it, so one that has chunks stays.
+async fn make(asked: &Asked<'_>, transfer: Transfer) -> Result<Response> {
+    let earlier = transfer.find(asked).await?;
+    if earlier.as_ref().is_some_and(|session| session.record.parts > 0 && session.finished().is_none()) {
+        return Err(not_allowed("this transfer exists: continue it, or delete it first"));
     }
-    let new = NewSession { details: SessionDetails::default(), kind: SessionKind::Sequential, bytes };
-    Ok(asked.drive.create_session_as(&asked.actor, id, new).await.map(drop)?)
+    let path = asked.header("destination").map(|_| asked.destination()).transpose()?.map(|path| path_text(&path));
+    transfer.end(asked, earlier.as_ref()).await?;
+    transfer.begin(asked, SessionDetails { path, ..SessionDetails::default() }, total_bytes(asked)?).await?;
+    Ok(StatusCode::CREATED.into_response())
+}
+
+/// The names of chunks are not kept. Clients that name a destination in MKCOL count from 1. Of the older ones, some count
+/// from 0 and some use offsets, so they get all bytes as one chunk 0, which both continue after.
+async fn chunks(asked: &Asked<'_>, session: &Session) -> Result<Vec<Row>> {
+    let received = session.record.received;
+    if session.details.path.is_none() || session.finished().is_some() {
+        let name = if session.details.path.is_none() { "0000000000000000" } else { "00001" };
+        return Ok((received > 0).then(|| Row::file(name.to_owned(), received)).into_iter().collect());
+    }
+    let sizes = asked.drive.part_sizes(&asked.actor, session.record.session).await?;
+    Ok(sizes.into_iter().zip(1..).map(|(bytes, number): (u64, u32)| Row::file(format!("{number:05}"), bytes)).collect())
 }
 
 impl Position {
@@ -94,18 +150,19 @@ impl Position {
     }
 }
 
-async fn put(asked: &Asked<'_>, id: UploadId, position: Position, body: Body) -> Result<Response> {
+async fn put(asked: &Asked<'_>, transfer: Transfer, position: Position, body: Body) -> Result<Response> {
     let (drive, actor) = (asked.drive, &asked.actor);
     let bytes = request::content_length(&asked.head.headers).filter(|bytes| *bytes > 0);
     let bytes =
         bytes.ok_or_else(|| DriveError::new(StatusCode::LENGTH_REQUIRED, "invalid", "a chunk needs a length"))?;
-    let mut session = drive.session(actor, id).await?;
+    let mut session = transfer.session(asked).await?;
     // Desktop clients begin again without MKCOL. From others it may be a retry, which must not drop later chunks.
     let may_begin_again =
         session.record.parts == 1 || session.record.parts > 1 && asked.header("oc-chunk-offset").is_some();
     if matches!(position, Position::Offset(0) | Position::Number(1)) && may_begin_again {
-        begin(asked, id, session.record.bytes).await?;
-        session = drive.session(actor, id).await?;
+        transfer.end(asked, Some(&session)).await?;
+        transfer.begin(asked, session.details, session.record.bytes).await?;
+        session = transfer.session(asked).await?;
     }
     let end = Instant::now() + TURN_TIME_MAX;
     let offset = loop {
@@ -114,7 +171,7 @@ async fn put(asked: &Asked<'_>, id: UploadId, position: Position, body: Body) ->
             None if Instant::now() < end => sleep(TURN_POLL).await,
             None => return Err(DriveError::conflict("incorrect_offset", "the chunks before this one did not arrive")),
         }
-        session = drive.session(actor, id).await?;
+        session = transfer.session(asked).await?;
     };
     let piece = Piece { whole: true, ..Piece::new(offset, Some(bytes), request::pieces(body)) };
     match drive.append(actor, &session, piece).await?.broke_off {
@@ -123,8 +180,8 @@ async fn put(asked: &Asked<'_>, id: UploadId, position: Position, body: Body) ->
     }
 }
 
-async fn finish(asked: &Asked<'_>, id: UploadId) -> Result<Response> {
-    let (path, session) = (asked.destination()?, asked.drive.session(&asked.actor, id).await?);
+async fn finish(asked: &Asked<'_>, transfer: Transfer) -> Result<Response> {
+    let (path, session) = (asked.destination()?, transfer.session(asked).await?);
     if let Some(finished) = session.finished() {
         return upload::stored(asked, Ok(finished), true);
     }

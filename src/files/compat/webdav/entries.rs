@@ -116,11 +116,16 @@ pub async fn copy_or_move(asked: &Asked<'_>, from: TreePath) -> Result<Response>
     }
     let (drive, actor, at) = (asked.drive, &asked.actor, At::Entry(source.record.id));
     let done = match is_move {
+        true if asked.names_a_state() => drive.move_unchanged(actor, &source, to).await,
         true => drive.move_entry(actor, at, to, false).await,
         false if source.record.is_folder() && asked.header("depth") == Some("0") => {
             drive.create_folder(actor, to, false).await
         }
-        false => drive.copy_entry(actor, at, None, to, false).await,
+        false => {
+            // The copy is of the revision that met the conditions.
+            let rev = (asked.names_a_state() && !source.record.is_folder()).then(|| properties::state(&source));
+            drive.copy_entry(actor, at, rev, to, false).await
+        }
     };
     if let (Err(_), Some(trashed)) = (&done, trashed)
         && let Err(error) = drive.untrash(actor, trashed, None).await
@@ -132,6 +137,9 @@ pub async fn copy_or_move(asked: &Asked<'_>, from: TreePath) -> Result<Response>
     }
     match done {
         Err(Error::Refused(Refusal::EntryExists { .. })) => Err(precondition_failed("the destination exists")),
+        Err(Error::Refused(Refusal::StaleRevision { .. })) => {
+            Err(precondition_failed("it was changed in the meantime"))
+        }
         done => Ok(written(asked, &done?, replaced.is_none())),
     }
 }

@@ -5,10 +5,11 @@ use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
+use http::StatusCode;
 use serde_json::{Value, json};
 
 use crate::files::compat::webdav::properties::UNLIMITED;
-use crate::files::compat::webdav::{actor, failure};
+use crate::files::compat::webdav::{actor, failure, shares};
 use crate::files::error::{DriveError, Result};
 use crate::files::router::DriveApi;
 
@@ -16,7 +17,12 @@ use crate::files::router::DriveApi;
 const MAJOR: u32 = 28;
 
 pub fn router() -> Router<DriveApi> {
-    Router::new().route("/status.php", get(status)).route("/ocs/{version}/cloud/{what}", get(ocs))
+    Router::new()
+        .route("/status.php", get(status))
+        .route("/ocs/{version}/cloud/{what}", get(ocs))
+        // Without this answer, apps for phones take the network for one that wants a sign-in, and upload nothing.
+        .route("/index.php/204", get(async || StatusCode::NO_CONTENT))
+        .merge(shares::router())
 }
 
 async fn status() -> Json<Value> {
@@ -53,13 +59,31 @@ fn capabilities() -> Value {
             "checksums": { "supportedTypes": ["MD5"], "preferredUploadType": "MD5" },
             "files": {
                 "bigfilechunking": true,
-                "undelete": false,
-                "versioning": false,
+                "undelete": true,
+                "versioning": true,
+                "version_deletion": true,
                 "forbidden_filename_basenames": devices,
-                "forbidden_filename_characters": ["\\", "/", ":", "*", "?", "\"", "<", ">", "|"],
+                "forbidden_filename_characters": ["\\", "/", "*", "?", "\"", "<", ">", "|"],
                 "forbidden_filename_extensions": [" ", "."],
             },
-            "files_sharing": { "api_enabled": false },
+            "files_sharing": {
+                "api_enabled": true,
+                "resharing": false,
+                "group_sharing": false,
+                "default_permissions": 1,
+                "public": {
+                    "enabled": true,
+                    "multiple_links": true,
+                    "password": { "enforced": false, "askForOptionalPassword": false },
+                    "expire_date": { "enabled": false },
+                    "send_mail": false,
+                    // Clients would make a link first and then change its role, which cannot be changed.
+                    "upload": false,
+                    "upload_files_drop": false,
+                },
+                "user": { "send_mail": false },
+                "federation": { "outgoing": false, "incoming": false },
+            },
         },
     })
 }

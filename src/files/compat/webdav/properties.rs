@@ -1,6 +1,6 @@
 //! PROPFIND and PROPPATCH: the properties of WebDAV and of Nextcloud, which are computed, and those that clients store.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
@@ -8,13 +8,14 @@ use futures::stream::TryChunksError;
 use futures::{StreamExt, TryStreamExt, stream};
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
-use onggi_cluster::id::UserId;
+use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::limits::DAV_PROPERTIES_BYTES;
 use onggi_cluster::metadata::tree::dav::{DavLock, DavProperty, DavRecord};
 use onggi_cluster::metadata::tree::{EntryKind, RevisionRecord, TreePath};
 
 use crate::files::compat::webdav::document::{DAV, Node};
 use crate::files::compat::webdav::locks::{self, Touch};
+use crate::files::compat::webdav::shares::BY_LINK;
 use crate::files::compat::webdav::{Asked, XML};
 use crate::files::error::{DriveError, Result};
 use crate::files::html::escaped;
@@ -25,12 +26,13 @@ use crate::services::Error;
 use crate::services::drive::entries::Entry;
 
 pub const FINITE_DEPTH: &str = "propfind_finite_depth";
-const OWNCLOUD: &str = "http://owncloud.org/ns";
+pub const OWNCLOUD: &str = "http://owncloud.org/ns";
+pub const NEXTCLOUD: &str = "http://nextcloud.org/ns";
 /// Clients cannot store properties in these namespaces.
-const COMPUTED: [&str; 3] = [DAV, OWNCLOUD, "http://nextcloud.org/ns"];
-const BEGIN: &str =
+const COMPUTED: [&str; 3] = [DAV, OWNCLOUD, NEXTCLOUD];
+pub const BEGIN: &str =
     r#"<?xml version="1.0" encoding="UTF-8"?><d:multistatus xmlns:d="DAV:" xmlns:oc="http://owncloud.org/ns">"#;
-const END: &str = "</d:multistatus>";
+pub const END: &str = "</d:multistatus>";
 /// Of the names in one request together, which are repeated for each entry.
 const NAMES_BYTES_MAX: usize = 8 << 10;
 const ENTRIES_AT_ONCE: usize = 16;
@@ -50,7 +52,7 @@ const USUAL: [&str; 9] = [
 pub const UNLIMITED: i64 = -3;
 
 /// Namespace and local name.
-type Name = (String, String);
+pub type Name = (String, String);
 
 /// How a request wants its entries.
 struct Answer {
@@ -63,6 +65,7 @@ struct Answer {
     /// What is left of the quota.
     room: Option<u64>,
     locks: Vec<DavLock>,
+    with_links: HashSet<EntryId>,
 }
 
 fn head(entry: &Entry) -> Option<&RevisionRecord> {
@@ -109,12 +112,17 @@ pub fn encoded(path: &str) -> String {
     path.split('/').map(|name| segment(name).to_string()).collect::<Vec<_>>().join("/")
 }
 
-pub async fn find(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> Result<Response> {
+/// Reads the body of a PROPFIND. Returns the names that it asks for, if any, and whether it wants their values.
+pub async fn wanted(body: Body) -> Result<(Option<Vec<Name>>, bool)> {
     let document = request::document(body).await?;
     let asked_for = (!document.trim_ascii().is_empty()).then(|| Node::parse(&document, "propfind")).transpose()?;
     let has_values = asked_for.as_ref().is_none_or(|asked_for| asked_for.child("propname").is_none());
     let names = asked_for.as_ref().and_then(|asked_for| asked_for.child("prop"));
-    let names = names.map(|prop| distinct_names(prop.children.iter())).transpose()?;
+    Ok((names.map(|prop| distinct_names(prop.children.iter())).transpose()?, has_values))
+}
+
+pub async fn find(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> Result<Response> {
+    let (names, has_values) = wanted(body).await?;
     let wants = |is_it: &dyn Fn(&Name) -> bool| names.as_ref().is_none_or(|names| names.iter().any(is_it));
     let wants_stored = wants(&|(space, _)| !COMPUTED.contains(&space.as_str()));
     let wants_locks = wants(&|(_, name)| name == "lockdiscovery");
@@ -133,10 +141,14 @@ pub async fn find(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> 
         _ => None,
     };
     let locks = if wants_locks { asked.locks().await? } else { Vec::new() };
+    let with_links = match names.iter().flatten().any(|(_, name)| name == "share-types") {
+        true => asked.drive.entries_with_links(&asked.actor).await?,
+        false => HashSet::new(),
+    };
     let stored =
         if wants_stored { asked.drive.dav(&asked.actor, entry.record.id).await? } else { DavRecord::default() };
     let (base, user, user_name) = (base.to_owned(), principal.user, principal.name.clone());
-    let answer = Answer { base, user, user_name, names, has_values, room, locks };
+    let answer = Answer { base, user, user_name, names, has_values, room, locks, with_links };
     if !is_deep {
         return Ok(multistatus(format!("{BEGIN}{}{END}", answer.of(&entry, &stored)).into()));
     }
@@ -200,13 +212,7 @@ pub async fn patch(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) ->
     Ok(multistatus(format!("{BEGIN}{}{END}", response(&href(base, &entry), &propstats)).into()))
 }
 
-/// `address` is that of the request.
-pub fn empty_folder(address: &str) -> Response {
-    let found = propstat("<d:resourcetype><d:collection/></d:resourcetype>", "200 OK");
-    multistatus(format!("{BEGIN}{}{END}", response(&escaped(address), &found)).into())
-}
-
-fn multistatus(body: Body) -> Response {
+pub fn multistatus(body: Body) -> Response {
     (StatusCode::MULTI_STATUS, [(CONTENT_TYPE, XML)], body).into_response()
 }
 
@@ -214,7 +220,7 @@ fn href(base: &str, entry: &Entry) -> String {
     format!("{base}{}{}", encoded(entry.path.trim_end_matches('/')), if entry.record.is_folder() { "/" } else { "" })
 }
 
-fn response(href: &str, propstats: &str) -> String {
+pub fn response(href: &str, propstats: &str) -> String {
     format!("<d:response><d:href>{href}</d:href>{propstats}</d:response>")
 }
 
@@ -222,7 +228,17 @@ fn propstat(elements: &str, status: &str) -> String {
     format!("<d:propstat><d:prop>{elements}</d:prop><d:status>HTTP/1.1 {status}</d:status></d:propstat>")
 }
 
-fn element((space, name): &Name, content: &str) -> String {
+pub fn propstats(found: &str, missing: &str) -> String {
+    let missing = if missing.is_empty() { String::new() } else { propstat(missing, "404 Not Found") };
+    propstat(found, "200 OK") + &missing
+}
+
+/// Names may have characters that XML has not.
+pub fn name_text(name: &str) -> String {
+    escaped(&name.replace(['\u{fffe}', '\u{ffff}'], "\u{fffd}"))
+}
+
+pub fn element((space, name): &Name, content: &str) -> String {
     match space.as_str() {
         DAV => format!("<d:{name}>{content}</d:{name}>"),
         OWNCLOUD => format!("<oc:{name}>{content}</oc:{name}>"),
@@ -248,11 +264,7 @@ impl Answer {
                 None => {}
             }
         }
-        let mut propstats = propstat(&found, "200 OK");
-        if !missing.is_empty() {
-            propstats += &propstat(&missing, "404 Not Found");
-        }
-        response(&href(&self.base, entry), &propstats)
+        response(&href(&self.base, entry), &propstats(&found, &missing))
     }
 
     /// Returns it as XML.
@@ -261,9 +273,11 @@ impl Answer {
         let bytes = head.map_or_else(|| entry.record.totals().bytes, |head| head.bytes);
         Some(match (space.as_str(), name.as_str(), head) {
             (DAV, "resourcetype", None) => "<d:collection/>".into(),
+            (OWNCLOUD, "share-types", _) if self.with_links.contains(&entry.record.id) => {
+                format!("<oc:share-type>{BY_LINK}</oc:share-type>")
+            }
             (DAV, "resourcetype", Some(_)) | (OWNCLOUD, "share-types", _) => String::new(),
-            // Names may have characters that XML has not.
-            (DAV, "displayname", _) => escaped(&own_name.replace(['\u{fffe}', '\u{ffff}'], "\u{fffd}")),
+            (DAV, "displayname", _) => name_text(own_name),
             (DAV, "getcontentlength", Some(_)) | (DAV, "quota-used-bytes", None) | (OWNCLOUD, "size", _) => {
                 bytes.to_string()
             }
@@ -279,9 +293,9 @@ impl Answer {
             (DAV, "quota-available-bytes", None) => self.room.map_or(UNLIMITED.to_string(), |room| room.to_string()),
             (OWNCLOUD, "id", _) => id(self.user, entry),
             (OWNCLOUD, "fileid", _) => entry.record.id.0.to_string(),
-            // Read, delete, rename, move; and write, or make files and folders inside.
-            (OWNCLOUD, "permissions", Some(_)) => "GDNVW".into(),
-            (OWNCLOUD, "permissions", None) => "GDNVCK".into(),
+            // Share, read, delete, rename, move; and write, or make files and folders inside.
+            (OWNCLOUD, "permissions", Some(_)) => "RGDNVW".into(),
+            (OWNCLOUD, "permissions", None) => "RGDNVCK".into(),
             (OWNCLOUD, "checksums", _) => format!("<oc:checksum>{}</oc:checksum>", checksum(entry)?),
             (OWNCLOUD, "owner-id" | "owner-display-name", _) => escaped(&self.user_name),
             _ => return None,

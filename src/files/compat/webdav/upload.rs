@@ -15,6 +15,7 @@ use crate::files::compat::webdav::locks::Touch;
 use crate::files::compat::webdav::{Asked, entries, not_allowed, precondition_failed};
 use crate::files::error::{DriveError, Result};
 use crate::files::request;
+use crate::services::drive::attributes::Attributes;
 use crate::services::drive::entries::Entry;
 use crate::services::drive::new_file::{FileClaims, FileTarget};
 use crate::services::drive::session::Pieces;
@@ -76,7 +77,15 @@ pub async fn target(
         }
     };
     // Clients send `application/octet-stream` for everything, so the name tells more.
-    Ok(FileTarget { path, revises: None, mode, autorename: false, client_modified_ms, media_type: None })
+    Ok(FileTarget {
+        path,
+        revises: None,
+        mode,
+        autorename: false,
+        client_modified_ms,
+        media_type: None,
+        attributes: Attributes::default(),
+    })
 }
 
 pub fn stored(asked: &Asked<'_>, outcome: services::Result<EntryChanged>, is_new: bool) -> Result<Response> {

@@ -1,0 +1,111 @@
+//! Nextcloud's trash bin: lists, reads, restores and purges the items of the drive's trash.
+//! An item is named `NAME.dNUMBER`, by its number in the trash. A deleted folder is one item, and cannot be opened.
+
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
+use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt, stream};
+use http::header::{ACCEPT_RANGES, CACHE_CONTROL, CONTENT_LENGTH};
+use http::{HeaderValue, StatusCode};
+use onggi_cluster::metadata::tree::{EntryKind, TrashRecord};
+
+use crate::files::compat::webdav::document::DAV;
+use crate::files::compat::webdav::listing::{self, Row};
+use crate::files::compat::webdav::locks::Touch;
+use crate::files::compat::webdav::properties::{NEXTCLOUD, OWNCLOUD, name_text};
+use crate::files::compat::webdav::{Asked, Place, entries, forbidden, not_allowed, not_implemented};
+use crate::files::error::{DriveError, Result};
+use crate::files::file_metadata::media_type;
+use crate::files::html::escaped;
+use crate::files::operations::download::{self, ASK_AGAIN};
+use crate::s3::timestamp::http_date;
+use crate::services::drive::name;
+use crate::services::drive::whole_folder::FixedFile;
+use crate::services::{self, Error};
+
+const PAGE: usize = 200;
+const NO_CONTENTS: &str = "a deleted folder cannot be opened: restore it first";
+
+pub async fn answer(asked: &Asked<'_>, names: &[String], body: Body) -> Result<Response> {
+    let (drive, actor, method) = (asked.drive, &asked.actor, asked.head.method.as_str());
+    let item = match (names, method) {
+        ([], "PROPFIND") => return listing::answer(asked, body, Row::folder(String::new()), rows(asked)).await,
+        ([], "DELETE") => {
+            return Ok(drive.empty_trash(actor).await.map(|()| StatusCode::NO_CONTENT.into_response())?);
+        }
+        ([], _) => return Err(not_allowed("the trash takes PROPFIND and DELETE")),
+        ([name], _) => item(asked, name).await?,
+        _ => return Err(not_implemented(NO_CONTENTS)),
+    };
+    match method {
+        "PROPFIND" if item.entry.is_folder() && asked.header("depth") != Some("0") => Err(not_implemented(NO_CONTENTS)),
+        "PROPFIND" => listing::answer(asked, body, row(String::new(), &item), listing::all(Vec::new())).await,
+        "GET" | "HEAD" => get(asked, &item).await,
+        "MOVE" => restore(asked, &item).await,
+        "DELETE" => Ok(drive.purge(actor, item.seq).await.map(|()| StatusCode::NO_CONTENT.into_response())?),
+        _ => Err(not_allowed("an item of the trash takes PROPFIND, GET, MOVE and DELETE")),
+    }
+}
+
+fn name_of(item: &TrashRecord) -> String {
+    format!("{}.d{}", item.name.name, item.seq)
+}
+
+async fn item(asked: &Asked<'_>, name: &str) -> Result<TrashRecord> {
+    let gone = || DriveError::not_found("this is not in the trash");
+    let seq = name.rsplit_once(".d").and_then(|(_, seq)| seq.parse::<u64>().ok()).ok_or_else(gone)?;
+    let found = asked.drive.trash(&asked.actor, Some(seq.saturating_add(1)), 1).await?.pop();
+    found.filter(|item| name_of(item) == name).ok_or_else(gone)
+}
+
+fn rows(asked: &Asked<'_>) -> BoxStream<'static, services::Result<Row>> {
+    let start = (asked.drive.clone(), asked.actor.clone(), None);
+    let pages = stream::try_unfold(start, |(drive, actor, before)| async move {
+        let items = drive.trash(&actor, before, PAGE).await?;
+        let Some(last) = items.last().map(|item| item.seq) else { return Ok::<_, Error>(None) };
+        let rows = items.iter().filter(|item| !item.purging).map(|item| row(name_of(item), item)).collect();
+        Ok(Some((listing::all(rows), (drive, actor, Some(last)))))
+    });
+    pages.try_flatten().boxed()
+}
+
+fn row(name: String, item: &TrashRecord) -> Row {
+    let (own_name, place) = (name_text(&item.name.name), name_text(item.path.trim_start_matches('/')));
+    let row = match &item.entry.kind {
+        EntryKind::Folder(folder) => Row::folder(name).with(OWNCLOUD, "size", folder.totals.bytes),
+        EntryKind::File(file) => {
+            let media_type = media_type(file.head.headers.content_type.as_deref(), &item.name.name);
+            let row = Row::file(name, file.head.bytes).with(OWNCLOUD, "size", file.head.bytes);
+            row.with(DAV, "getcontenttype", escaped(media_type))
+        }
+    };
+    row.with(DAV, "getlastmodified", http_date(item.trashed_ms))
+        .with(DAV, "displayname", &own_name)
+        .with(OWNCLOUD, "fileid", item.entry.id.0)
+        .with(NEXTCLOUD, "trashbin-filename", own_name)
+        .with(NEXTCLOUD, "trashbin-title", &place)
+        .with(NEXTCLOUD, "trashbin-original-location", place)
+        .with(NEXTCLOUD, "trashbin-deletion-time", item.trashed_ms / 1000)
+}
+
+async fn get(asked: &Asked<'_>, item: &TrashRecord) -> Result<Response> {
+    let file = FixedFile::of(&item.entry).ok_or_else(|| not_implemented(NO_CONTENTS))?;
+    let mut response = Response::new(Body::from_stream(asked.drive.read_fixed(&asked.actor, file).await?));
+    download::restrict(&mut response, &item.name.name, None);
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_LENGTH, file.bytes.into());
+    headers.insert(ACCEPT_RANGES, HeaderValue::from_static("none"));
+    headers.insert(CACHE_CONTROL, ASK_AGAIN);
+    Ok(response)
+}
+
+/// If the name was taken meanwhile, the item gets a number.
+async fn restore(asked: &Asked<'_>, item: &TrashRecord) -> Result<Response> {
+    if asked.destination_place()? != Place::Restore {
+        return Err(forbidden("an item of the trash can only be moved to `restore`"));
+    }
+    if let Ok(path) = name::tree_path(&item.path) {
+        asked.check_locks(&path, &[(&path, Touch::Replace)]).await?;
+    }
+    Ok(entries::written(asked, &asked.drive.untrash(&asked.actor, item.seq, None).await?, true))
+}

@@ -1,0 +1,204 @@
+"""The sync clients of Nextcloud and ownCloud, and the requests of their apps for trash, versions and links."""
+
+import os
+import re
+import sqlite3
+import subprocess
+import time
+from contextlib import ExitStack, closing
+from email.utils import parsedate_to_datetime
+from xml.etree import ElementTree
+
+import pytest
+
+from payload import MIB, payload
+from test_drive_webdav import Dav, browser
+from test_named_keys import start
+
+CLIENTS = ["nextcloudcmd", "owncloudcmd"]
+CHUNKS = 40
+
+
+@pytest.fixture
+def dav(drive_server, request):
+    return Dav(drive_server, request.node.name.removeprefix("test_").replace("_", "-")[:30].strip("-"))
+
+
+class SyncClient:
+    def __init__(self, program, dav, home):
+        self.program, self.dav, self.home = program, dav, home
+
+    def begin(self, folder):
+        self.logged = len(self.dav.server.log.read_text())
+        # Debian's owncloudcmd comes without the list that it needs.
+        (self.home / "excluded").write_text("*.~*\n")
+        command = [self.program, "--exclude", self.home / "excluded", "--trust", "--non-interactive"]
+        command += ["-u", self.dav.user.name, "-p", self.dav.password, folder, self.dav.server.web]
+        environment = {"HOME": str(self.home), "LANG": "C.UTF-8", "PATH": os.environ["PATH"]}
+        environment |= {"OWNCLOUD_CHUNK_SIZE": str(MIB), "OWNCLOUD_TARGET_CHUNK_UPLOAD_DURATION": "0"}
+        with (self.home / "client.log").open("w") as log:
+            return subprocess.Popen(command, env=environment, stdout=log, stderr=log)
+
+    def requests(self):
+        """Returns the methods of the requests since it began."""
+        return re.findall(rf'user="{self.dav.user.name}" .*method=(\w+) path="/remote', self.dav.server.log.read_text()[self.logged :])
+
+    def sync(self, folder):
+        assert self.begin(folder).wait(300) == 0, (self.home / "client.log").read_text()[-4000:]
+        return self.requests()
+
+    def interrupt(self, folder, method, count, kills_server):
+        """Kills the client after some requests, and before it the server, so that the client sees that."""
+        process = self.begin(folder)
+        while self.requests().count(method) < count:
+            assert process.poll() is None, (self.home / "client.log").read_text()[-4000:]
+            time.sleep(0.01)
+        if kills_server:
+            self.dav.server.restart()
+        process.kill()
+        process.wait()
+        # After an error the client would skip the file for a while, unless its user asks it to try again.
+        (journal,) = folder.glob(".*sync_*.db")
+        with closing(sqlite3.connect(journal)) as database, database:
+            database.execute("DELETE FROM blacklist")
+
+
+def files(folder):
+    found = [file for file in folder.rglob("*") if not file.name.startswith((".sync_", "._sync_"))]
+    return {str(file.relative_to(folder)): file.is_file() and (file.read_bytes(), int(file.stat().st_mtime)) for file in found}
+
+
+def write(file, data, time):
+    file.write_bytes(data)
+    os.utime(file, (time, time))
+
+
+@pytest.mark.parametrize("program", CLIENTS)
+def test_two_clients_follow_each_other(drive_server, program, tmp_path):
+    dav = Dav(drive_server, f"two-of-{program}")
+    first, second, sync = tmp_path / "first", tmp_path / "second", SyncClient(program, dav, tmp_path).sync
+    for folder in (first / "a/empty", second):
+        folder.mkdir(parents=True)
+    for name, data in {"a/옹기 100% #&+.txt": b"jar", "nothing": b"", "large": payload(4 * MIB), "gone": b"x", "both": b"old"}.items():
+        write(first / name, data, 1_600_000_000)
+    if program == "nextcloudcmd":
+        # owncloudcmd leaves out a name with a colon by itself.
+        write(first / "at 10:30", b"time", 1_600_000_000)
+    assert "MOVE" in sync(first), "the large file goes in chunks"
+    sync(second)
+    assert files(first) == files(second) and dav.drive.get("/large") == payload(4 * MIB)
+
+    (second / "a").rename(second / "b")
+    (second / "gone").unlink()
+    write(second / "large", payload(3 * MIB, 1), 1_600_000_100)
+    write(second / "both", b"of the second", 1_600_000_100)
+    write(first / "both", b"of the first", 1_600_000_200)
+    sync(second)
+    assert sync(first).count("GET") == 2, "a folder that was moved is not fetched again"
+    (conflict,) = first.glob("both (conflicted*")
+    assert conflict.read_bytes() == b"of the first"
+    conflict.unlink()
+    assert files(first) == files(second) and "b/empty" in files(first) and "gone" not in files(first)
+    assert set(sync(second)) == {"PROPFIND"}
+
+
+@pytest.mark.parametrize("program", CLIENTS)
+def test_a_sync_goes_on_after_kills(program, tmp_path):
+    first, second = tmp_path / "first", tmp_path / "second"
+    first.mkdir()
+    second.mkdir()
+    with ExitStack() as stack:
+        dav = Dav(start(stack, tmp_path / "onggi"), "ann")
+        client = SyncClient(program, dav, tmp_path)
+        write(first / "large", payload(CHUNKS * MIB), 1_600_000_000)
+        client.interrupt(first, "PUT", 5, kills_server=False)
+        client.interrupt(first, "PUT", 5, kills_server=True)
+        assert client.sync(first).count("PUT") <= CHUNKS - 8, "stored chunks are not sent again"
+        assert dav.drive.get("/large") == payload(CHUNKS * MIB)
+
+        for number in range(60):
+            dav.drive.put(f"/many/{number}", payload(1000, number))
+        client.interrupt(second, "GET", 3, kills_server=False)
+        client.interrupt(second, "GET", 3, kills_server=True)
+        before = dav.drive.tree()
+        client.sync(second)
+        client.sync(first)
+        assert files(first) == files(second) and dav.drive.tree() == before and len(files(first)) == 62
+
+
+def listed(dav, url):
+    """Returns the properties of each member, by its address."""
+    answer = dav.ask("PROPFIND", url, Depth="1")
+    assert answer.status_code == 207, answer.text
+    rows = list(ElementTree.fromstring(answer.content))[1:]
+    return {dav.server.web + row[0].text: {one.tag.partition("}")[2]: one.text for one in row[1][0]} for row in rows}
+
+
+def test_an_app_continues_numbered_chunks(dav):
+    transfer, target = f"{dav.server.web}/remote.php/dav/uploads/{dav.user.name}/t", {"Destination": f"{dav.url}/file"}
+    steps = [("MKCOL", "", None), ("PUT", "/000001", b"one"), ("PUT", "/000002", b", two"), ("MKCOL", "", None)]
+    assert [dav.status(method, transfer + name, data, **target) for method, name, data in steps] == [201, 201, 201, 405]
+    chunks = {url.removeprefix(transfer): chunk["getcontentlength"] for url, chunk in listed(dav, transfer).items()}
+    assert chunks == {"/00001": "3", "/00002": "5"}
+    assert [dav.status("PUT", f"{transfer}/000003", b", three"), dav.status("MOVE", f"{transfer}/.file", **target)] == [201, 201]
+    assert dav.drive.get("/file") == b"one, two, three"
+    assert dav.status("MKCOL", transfer, **target) == 201 and listed(dav, transfer) == {}
+
+
+def test_the_trash_bin(dav):
+    bin = f"{dav.server.web}/remote.php/dav/trashbin/{dav.user.name}"
+    for path, data in [("/f/a & b.txt", b"first"), ("/f/other", b"other"), ("/g/inside", b"inside")]:
+        dav.drive.put(path, data)
+    assert [dav.status("DELETE", path) for path in ("/f/a & b.txt", "/f/other", "/g")] == [204] * 3
+    items = listed(dav, f"{bin}/trash")
+    shown = [(item["trashbin-filename"], item["trashbin-original-location"], item["size"]) for item in items.values()]
+    assert shown == [("g", "g", "6"), ("other", "f/other", "5"), ("a & b.txt", "f/a & b.txt", "5")]
+    folder, other, file = items
+    assert abs(int(items[file]["trashbin-deletion-time"]) - time.time()) < 600
+    assert (dav.ask("GET", file).content, dav.status("PROPFIND", folder, Depth="1")) == (b"first", 501)
+    assert [dav.status("MOVE", file, Destination=to) for to in (f"{dav.url}/elsewhere", f"{bin}/restore/a", f"{bin}/restore/a")] == [403, 201, 404]
+    assert dav.drive.get("/f/a & b.txt") == b"first"
+    assert [dav.status("DELETE", other), dav.status("DELETE", other), list(listed(dav, f"{bin}/trash"))] == [204, 404, [folder]]
+    assert dav.status("DELETE", f"{bin}/trash") == 204 and dav.drive.call("list_trash")["items"] == []
+
+
+def test_versions(dav):
+    for data in (b"1", b"22", b"333"):
+        dav.drive.put("/a.txt", data)
+    asked = '<propfind xmlns="DAV:"><prop><fileid xmlns="http://owncloud.org/ns"/></prop></propfind>'
+    (number,) = re.findall(r"fileid>(\d+)<", dav.ask("PROPFIND", "/a.txt", asked).text)
+    base = f"{dav.server.web}/remote.php/dav/versions/{dav.user.name}"
+    versions = listed(dav, f"{base}/versions/{number}")
+    assert [dav.ask("GET", url).content for url in versions] == [b"333", b"22", b"1"]
+    current, middle, oldest = versions
+    second = int(parsedate_to_datetime(versions[oldest]["getlastmodified"]).timestamp())
+    assert oldest == f"{base}/versions/{number}/{second}", "the app for Android works the name out"
+    assert [dav.status("DELETE", current), dav.status("DELETE", middle)] == [403, 204]
+    assert dav.status("MOVE", oldest, Destination=f"{base}/restore/target") == 204
+    assert dav.drive.get("/a.txt") == b"1"
+    assert [version["getcontentlength"] for version in listed(dav, f"{base}/versions/{number}").values()] == ["1", "3", "1"]
+
+
+def test_links(dav):
+    shares, visitor = f"{dav.server.web}/ocs/v2.php/apps/files_sharing/api/v1/shares", browser(dav.user)
+    dav.drive.put("/f/a.txt", b"shared")
+
+    def call(method, rest="", **fields):
+        answer = dav.ask(method, shares + rest, fields, OCS_APIRequest="true", Accept="application/json")
+        return answer.json()["ocs"]["data"] if answer.ok else answer.status_code
+
+    assert dav.status("POST", shares, {"path": "/f", "shareType": 3}) == 403, "a form of another site makes no link"
+    assert [call("POST", path="/f", shareType=0, shareWith="bob"), call("POST", path="/none", shareType=3)] == [501, 404]
+    link = call("POST", path="/f/a.txt", shareType=3, expireDate="2099-01-02")
+    assert (link["expiration"], link["permissions"], int(link["id"]) < 1 << 31) == ("2099-01-02 00:00:00", 1, True)
+    assert visitor.get(f"{link['url']}/download").content == b"shared"
+    assert [call("GET", query) for query in ("?path=/f/a.txt", "?path=/f&subfiles=true", "?path=/f", "?shared_with_me=true")] == [[link], [link], [], []]
+    assert ElementTree.fromstring(dav.ask("GET", f"{shares}/{link['id']}").content).findtext("data/element/url") == link["url"]
+    asked = '<propfind xmlns="DAV:"><prop><share-types xmlns="http://owncloud.org/ns"/></prop></propfind>'
+    assert dav.ask("PROPFIND", "/f", asked, Depth="1").text.count("<oc:share-type>3<") == 1
+
+    one = f"/{link['id']}"
+    assert [call("PUT", one, **fields) for fields in ({"hideDownload": "true"}, {"permissions": 3}, {"expireDate": "soon"})] == [501, 501, 400]
+    assert call("PUT", one, password="a secret word", expireDate="", note="", permissions=17)["expiration"] is None
+    assert visitor.get(f"{link['url']}/download").status_code == 401
+    assert [call("DELETE", one), call("DELETE", one), visitor.get(f"{link['url']}/download").status_code] == [[], 404, 404]
