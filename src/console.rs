@@ -14,7 +14,7 @@ use http::{HeaderMap, Uri};
 use crate::console::assets::{Caching, Requested};
 
 /// Paths that the app routes itself. Each of them is answered with the app, any other path with 404.
-const PAGES: [&str; 17] = [
+const PAGES: [&str; 20] = [
     "/",
     "/drive",
     "/drive/",
@@ -22,6 +22,9 @@ const PAGES: [&str; 17] = [
     "/buckets",
     "/buckets/{name}",
     "/search",
+    "/recent",
+    "/starred",
+    "/photos",
     "/trash",
     "/with-me",
     "/shared",

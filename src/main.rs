@@ -6,6 +6,7 @@
 use std::process::ExitCode;
 
 use onggi::cli::Cli;
+use onggi::services::drive::thumbnails::maker;
 
 fn main() -> ExitCode {
     if !has_processor_features() {
@@ -14,7 +15,7 @@ fn main() -> ExitCode {
         );
         return ExitCode::FAILURE;
     }
-    run()
+    maker::run_if_asked().unwrap_or_else(run)
 }
 
 #[tokio::main]

@@ -147,8 +147,8 @@ impl Node {
         let front = Front::new(web_port, &config.gateway, observers);
         early.web.spawn("web listener", |stop| web.run(front, stop));
 
-        let (memory, key) = (SharedMemory::new(&config), OnceLock::new());
-        let parts = HostParts { config, bound, nodes, memory, system, metrics, roster, key };
+        let (memory, drive, key) = (SharedMemory::new(&config), options::drive(&config), OnceLock::new());
+        let parts = HostParts { config, bound, nodes, memory, drive, system, metrics, roster, key };
         match Self::start_host(parts, directories, join_token, s3).await {
             Ok(started) => Ok(started.with(early)),
             Err(error) => {

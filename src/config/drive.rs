@@ -1,8 +1,10 @@
 //! Settings of users' drives.
 
+use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use crate::config::section::section;
+use crate::config::setting::ByteSize;
 
 section! {
     /// Users' drives. Use the same values on all nodes of a cluster, because each node cleans up the drives of the
@@ -13,5 +15,12 @@ section! {
         /// How long a revision of a file is kept after it was replaced, unless it has a label or is kept forever. If
         /// empty, old revisions are thinned out over time and the latest ones are kept.
         revision_retention: Option<Duration> = None;
+        /// How many thumbnails a machine makes at once, each in a process of up to 1 GiB. If empty, it makes none.
+        thumbnail_jobs: Option<NonZeroUsize> = NonZeroUsize::new(2);
+        /// Memory for the thumbnails that a machine keeps. A small one takes about 30 kB.
+        thumbnail_cache_bytes: ByteSize = ByteSize::mib(256);
+        /// Whether users who share something are offered the names of other users while they type. Turn it off if users
+        /// should not learn of each other.
+        suggest_users: bool = true;
     }
 }

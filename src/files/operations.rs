@@ -1,6 +1,7 @@
 //! Operations of the drive API, one module for each kind.
 
 pub mod account;
+pub mod activity;
 pub mod buckets;
 pub mod download;
 pub mod entries;
@@ -11,5 +12,7 @@ pub mod presigned_upload;
 pub mod resume_upload;
 pub mod revisions;
 pub mod rewind;
+pub mod search;
 pub mod share;
+pub mod thumbnail;
 pub mod upload;

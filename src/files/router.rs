@@ -12,14 +12,15 @@ use crate::files::compat::{dropbox, google, tus, webdav};
 use crate::files::cursor::{CursorKey, SealKey};
 use crate::files::description;
 use crate::files::operations::{
-    account, buckets, download, entries, links, listing, members, presigned_upload, resume_upload, revisions, rewind,
-    share, upload,
+    account, activity, buckets, download, entries, links, listing, members, presigned_upload, resume_upload, revisions,
+    rewind, search, share, thumbnail, upload,
 };
 use crate::s3::S3Api;
 use crate::s3::presign::Presigner;
 use crate::services::account_service::AccountService;
 use crate::services::drive::DriveService;
 use crate::services::drive::actor::Actor;
+use crate::services::drive::thumbnails::Thumbnails;
 use crate::services::share_service::ShareService;
 use crate::services::{KeyPair, Services};
 
@@ -34,6 +35,14 @@ pub struct DriveApi {
     searches: SealKey,
     presigner: Arc<Presigner>,
     s3: S3Api,
+    options: DriveOptions,
+}
+
+/// What an operator has set.
+#[derive(Clone, Default)]
+pub struct DriveOptions {
+    pub thumbnails: Option<Thumbnails>,
+    pub suggests_users: bool,
 }
 
 impl DriveApi {
@@ -47,7 +56,20 @@ impl DriveApi {
             temporary_links: SealKey::derive(master_key, "onggi temporary link v1"),
             searches: SealKey::derive(master_key, "onggi search v1"),
             presigner: Arc::new(presigner),
+            options: DriveOptions::default(),
         }
+    }
+
+    pub fn with_options(self, options: DriveOptions) -> Self {
+        Self { options, ..self }
+    }
+
+    pub(crate) fn thumbnails(&self) -> Option<&Thumbnails> {
+        self.options.thumbnails.as_ref()
+    }
+
+    pub(crate) fn suggests_users(&self) -> bool {
+        self.options.suggests_users
     }
 
     pub(crate) fn services(&self) -> &Services {
@@ -130,6 +152,7 @@ pub fn operations() -> Vec<UtoipaMethodRouter<DriveApi>> {
         routes!(presigned_upload::cancel),
         routes!(download::download_by_get, download::download),
         routes!(download::download_zip_by_get, download::download_zip),
+        routes!(thumbnail::thumbnail),
         routes!(entries::metadata),
         routes!(entries::create_folder),
         routes!(entries::move_entry),
@@ -150,12 +173,16 @@ pub fn operations() -> Vec<UtoipaMethodRouter<DriveApi>> {
         routes!(listing::latest_cursor),
         routes!(listing::wait),
         routes!(listing::events),
-        routes!(listing::search),
+        routes!(search::search),
+        routes!(activity::activity),
+        routes!(activity::star),
+        routes!(activity::list_starred),
         routes!(links::create),
         routes!(links::list),
         routes!(links::update),
         routes!(links::revoke),
         routes!(members::set),
+        routes!(members::suggest),
         routes!(members::list),
         routes!(members::remove),
         routes!(members::shared_with_me),
@@ -164,6 +191,7 @@ pub fn operations() -> Vec<UtoipaMethodRouter<DriveApi>> {
         routes!(share::list),
         routes!(share::send),
         routes!(share::send_zip),
+        routes!(thumbnail::shared_thumbnail),
         routes!(share::uploads::upload),
         routes!(share::uploads::resume, share::uploads::cancel),
         routes!(buckets::list, buckets::create),

@@ -20,6 +20,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
+use crate::files::router::DriveOptions;
 use crate::node::directories::{Directories, HostFile, KnownDisk};
 use crate::node::local_node::{LocalNode, OpenDisk, StartingNode};
 use crate::node::options::{Bound, SharedMemory};
@@ -48,6 +49,7 @@ pub struct HostParts {
     pub bound: Bound,
     pub nodes: LocalNodes,
     pub memory: SharedMemory,
+    pub drive: DriveOptions,
     pub system: Arc<HostSystem>,
     pub metrics: Arc<Metrics>,
     pub roster: Roster,

@@ -212,7 +212,8 @@ impl LocalNode {
         let admin = AdminApi::new(services.clone(), system, peering, callers, comparison, webhooks.clone());
         let accounts = Accounts::new(&services, &parts.config.web.redirect_uris);
         let presigner = options::presigner(&parts.config, parts.bound);
-        let disk = DriveApi::new(services.clone(), s3.clone(), presigner, &master_key.0);
+        let disk =
+            DriveApi::new(services.clone(), s3.clone(), presigner, &master_key.0).with_options(parts.drive.clone());
         let cors = Cors::new(&parts.config.web.origins);
         let pages = Pages { system: parts.system.clone(), metrics: parts.metrics.clone() };
         let web = Web::new(admin, accounts, disk, regions, pages, cors);

@@ -18,13 +18,22 @@ use onggi_storage_engine::rocks::BlockCache;
 use crate::config::Config;
 use crate::config::cluster::ClusterConfig;
 use crate::config::setting::ByteSize;
+use crate::files::router::DriveOptions;
 use crate::outside::vault::Vault;
 use crate::region_api::Endpoints;
 use crate::s3::S3Options;
 use crate::s3::auth::AuthOptions;
 use crate::s3::presign::Presigner;
 use crate::services::ServiceOptions;
+use crate::services::drive::thumbnails::Thumbnails;
 use crate::services::single_sign_on::SingleSignOnOptions;
+
+/// The disks of a process share the result, so that its limits hold for the machine.
+pub fn drive(config: &Config) -> DriveOptions {
+    let drive = &config.drive;
+    let thumbnails = drive.thumbnail_jobs.map(|jobs| Thumbnails::new(jobs, drive.thumbnail_cache_bytes.0));
+    DriveOptions { thumbnails, suggests_users: drive.suggest_users }
+}
 
 /// Memory that the disks of a process share, so that more disks need no more memory.
 pub struct SharedMemory {

@@ -4,9 +4,12 @@
 //! Invariant: nobody reaches another user's tree, because the caller determines the tree, not the request. Members of a
 //! shared folder only have access through `read_within` and `change`, which check their membership and the folder.
 
+pub mod activity;
 pub mod actor;
+pub mod attributes;
 pub mod concatenation;
 pub mod content_hash;
+mod dav;
 pub mod entries;
 pub mod feed;
 pub mod links;
@@ -18,6 +21,7 @@ pub mod rewind;
 pub mod search;
 pub mod session;
 pub mod session_details;
+pub mod thumbnails;
 pub mod whole_folder;
 
 use actor::Actor;

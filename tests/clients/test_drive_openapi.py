@@ -233,6 +233,10 @@ def test_uploads(api):
     api.covers("uploads")
 
 
+# A PNG of one pixel.
+DOT = base64.b64decode("iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mP8z8BQDwAEhQGAhKmMIQAAAABJRU5ErkJggg==")
+
+
 def store(api, path, data=b"text", **said):
     return api.ask("post", "/files/upload", params={"path": path} | said, data=data).json()
 
@@ -255,6 +259,11 @@ def test_entries(api):
     api.ask("post", "/files/download_zip", json={"path": "/entries"})
     api.ask("get", "/files/download_zip", params={"id": api.ask("post", "/files/metadata", json={"path": "/entries"}).json()["id"]})
     assert api.ask("post", "/files/download_zip", json={"path": "/entries/a.txt"}).status_code == 409
+    store(api, "/entries/dot.png", DOT)
+    assert api.ask("get", "/files/thumbnail", params={"path": "/entries/dot.png", "size": "large"}).status_code == 200
+    assert api.ask("get", "/files/thumbnail", params={"path": "/entries/a.txt"}).status_code == 409
+    api.ask("post", "/files/star", json={"id": stored["id"], "starred": True})
+    assert api.ask("post", "/files/list_starred", json={}).json()["entries"][0]["id"] == stored["id"]
     api.covers("entries")
 
 
@@ -276,6 +285,8 @@ def test_listing(api):
     assert api.ask("post", "/files/list/continue", json={"cursor": "x"}).status_code == 410
     store(api, "/listing/quarterly report.txt")
     assert api.ask("post", "/files/search", json={"query": "report", "path": "/listing"}).json()["entries"]
+    events = api.ask("post", "/files/activity", json={"path": "/listing"}).json()["events"]
+    assert [event["action"] for event in events] == ["added", "deleted"]
     api.covers("listing")
 
 
@@ -342,7 +353,23 @@ def test_links(api):
     api.covers("links")
 
 
+def test_members(api, document, drive_server):
+    other = Contract(document, sign_up(Path(os.environ["ONGGI_BIN"]), drive_server, "emil"))
+    store(api, "/members/a.txt")
+    assert api.ask("post", "/members/suggest", json={"query": "emi"}).json()["users"] == ["emil"]
+    for path in ["/members", "/members/a.txt"]:
+        api.ask("post", "/members/set", json={"path": path, "user": "emil"})
+    assert api.ask("post", "/members/list", json={"path": "/members/a.txt"}).json()["members"]
+    shared = other.ask("post", "/shared/list").json()
+    assert [shared["folders"][0]["name"], shared["files"][0]["entry"]["name"]] == ["members", "a.txt"]
+    other.ask("post", "/shared/leave", json={"root": shared["files"][0]["root"]})
+    api.ask("post", "/members/remove", json={"path": "/members", "user": "emil"})
+    api.done |= other.done
+    api.covers("members")
+
+
 def test_shared(api):
+    store(api, "/shared/dot.png", DOT)
     store(api, "/shared/folder/a.txt")
     made = api.ask("post", "/links/create", json={"path": "/shared", "role": "edit", "password": "open sesame"}).json()
     visitor = {"token": None, "into": {"token": made["url"].rsplit("/", 1)[1]}}
@@ -352,6 +379,7 @@ def test_shared(api):
     api.ask("post", "/s/{token}/list", json={}, **visitor)
     api.ask("post", "/s/{token}/list", json={"path": "/folder"}, **visitor)
     api.ask("get", "/s/{token}/download", params={"path": "/folder/a.txt"}, **visitor)
+    api.ask("get", "/s/{token}/thumbnail", params={"path": "/dot.png"}, **visitor)
     api.ask("get", "/s/{token}/download_zip", params={"path": "/folder"}, **visitor)
     api.ask("post", "/s/{token}/upload", params={"path": "/b.txt"}, data=b"b", **visitor)
     begin = {"uploadType": "resumable", "path": "/big.bin"}

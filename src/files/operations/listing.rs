@@ -19,20 +19,17 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::admission::{RequestSlot, WaitingSlot};
 use crate::files::entry_json::{EntryJson, ErrorJson};
-use crate::files::error::{DriveError, Result};
+use crate::files::error::Result;
 use crate::files::long_poll::{self, Waited};
 use crate::files::request::{self, Document, OwnOrSharedDrive, Root};
 use crate::files::router::DriveApi;
 use crate::services::Error;
 use crate::services::drive::actor::Actor;
 use crate::services::drive::feed::{Page, Position};
-use crate::services::drive::search::Search as NameSearch;
 
 const PAGE_ENTRIES: usize = 500;
 
 const PAGE_ENTRIES_MAX: usize = 2000;
-
-const SEARCH_ENTRIES: usize = 100;
 
 const WAIT_SECONDS: u64 = 30;
 
@@ -151,42 +148,6 @@ pub async fn wait(
         drive.wait_within(&actor, &position, Duration::from_secs(seconds)).await
     };
     Ok(long_poll::answer(waiting).await?)
-}
-
-#[derive(Deserialize, ToSchema)]
-pub struct Search {
-    query: String,
-    /// The folder to search. Default: the root.
-    #[serde(default)]
-    path: String,
-    #[schema(default = json!(SEARCH_ENTRIES))]
-    limit: Option<usize>,
-}
-
-#[derive(Serialize, ToSchema)]
-pub struct Found {
-    entries: Vec<EntryJson>,
-    has_more: bool,
-}
-
-/// Search by words in names
-#[utoipa::path(
-    post, path = "/files/search", tag = "listing", params(Root), request_body = Search,
-    responses((status = 200, description = "The entries that match.", body = Found)),
-)]
-pub async fn search(
-    State(api): State<DriveApi>,
-    OwnOrSharedDrive(actor): OwnOrSharedDrive,
-    Document(asked): Document<Search>,
-) -> Result<Json<Found>> {
-    if asked.query.trim().is_empty() {
-        return Err(DriveError::invalid("`query` must have one or more words"));
-    }
-    let limit = asked.limit.unwrap_or(SEARCH_ENTRIES).clamp(1, PAGE_ENTRIES_MAX);
-    let search = NameSearch { words: asked.query, extensions: Vec::new(), after: None, limit };
-    let found = api.drive().search(&actor, request::at(&asked.path)?, search).await?;
-    let entries = found.entries.iter().map(|entry| EntryJson::new(&actor, entry)).collect();
-    Ok(Json(Found { entries, has_more: found.next.is_some() }))
 }
 
 fn entries_max(limit: Option<usize>) -> usize {

@@ -1,4 +1,4 @@
-//! `/members/*` and `/shared/*`: folders that users share with each other, for their owners and for members
+//! `/members/*` and `/shared/*`: folders and files that users share with each other, for their owners and for members
 //! (docs/files/sharing.md).
 
 use axum::Json;
@@ -7,8 +7,8 @@ use onggi_cluster::metadata::tree::MemberRole;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::files::entry_json::Done;
-use crate::files::error::Result;
+use crate::files::entry_json::{Done, EntryJson};
+use crate::files::error::{DriveError, Result};
 use crate::files::request::{Document, EntryReference, OwnDrive, shared_root};
 use crate::files::router::DriveApi;
 use crate::files::text_form;
@@ -59,6 +59,26 @@ pub struct Members {
 #[derive(Serialize, ToSchema)]
 pub struct SharedFolders {
     folders: Vec<SharedFolderJson>,
+    files: Vec<SharedFileJson>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct SharedFileJson {
+    #[serde(flatten)]
+    shared: SharedFolderJson,
+    /// The only entry below `root`.
+    entry: EntryJson,
+}
+
+#[derive(Deserialize, ToSchema)]
+pub struct SuggestUsers {
+    /// The beginning of a name.
+    query: String,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct SuggestedUsers {
+    users: Vec<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -78,7 +98,7 @@ pub struct Leave {
     root: String,
 }
 
-/// Share a folder with a user, or change their role
+/// Share a folder or a file with a user, or change their role
 #[utoipa::path(
     post, path = "/members/set", tag = "members", operation_id = "set_member", request_body = Set,
     responses((status = 200, description = "The member.", body = MemberJson)),
@@ -92,7 +112,26 @@ pub async fn set(
     Ok(Json(member.into()))
 }
 
-/// List the members of a folder
+/// Find users to share with
+///
+/// At most ten are named, and none if the setting `drive.suggest_users` is off.
+#[utoipa::path(
+    post, path = "/members/suggest", tag = "members", operation_id = "suggest_users", request_body = SuggestUsers,
+    responses((status = 200, description = "Names of other users.", body = SuggestedUsers)),
+)]
+pub async fn suggest(
+    State(api): State<DriveApi>,
+    OwnDrive(actor): OwnDrive,
+    Document(asked): Document<SuggestUsers>,
+) -> Result<Json<SuggestedUsers>> {
+    if asked.query.is_empty() {
+        return Err(DriveError::invalid("`query` must have the beginning of a name"));
+    }
+    let users = if api.suggests_users() { api.shares().suggest(&actor, &asked.query).await? } else { Vec::new() };
+    Ok(Json(SuggestedUsers { users }))
+}
+
+/// List the members of a folder or a file
 #[utoipa::path(
     post, path = "/members/list", tag = "members", operation_id = "list_members", request_body = EntryReference,
     responses((status = 200, description = "All members.", body = Members)),
@@ -120,17 +159,23 @@ pub async fn remove(
     Ok(Json(Done {}))
 }
 
-/// List the folders that others share with the user
+/// List the folders and files that others share with the user
 #[utoipa::path(
     post, path = "/shared/list", tag = "members", operation_id = "list_shared_folders",
-    responses((status = 200, description = "All shared folders.", body = SharedFolders)),
+    responses((status = 200, description = "All that is shared.", body = SharedFolders)),
 )]
 pub async fn shared_with_me(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive) -> Result<Json<SharedFolders>> {
-    let folders = api.shares().shared_with(&actor).await?;
-    Ok(Json(SharedFolders { folders: folders.into_iter().map(SharedFolderJson::from).collect() }))
+    let mut listed = SharedFolders { folders: Vec::new(), files: Vec::new() };
+    for mut shared in api.shares().all_shared_with(&actor).await? {
+        match shared.file.take().map(|file| EntryJson::new(&file.0, &file.1)) {
+            Some(entry) => listed.files.push(SharedFileJson { shared: shared.into(), entry }),
+            None => listed.folders.push(shared.into()),
+        }
+    }
+    Ok(Json(listed))
 }
 
-/// Leave a shared folder
+/// Leave a shared folder or file
 #[utoipa::path(
     post, path = "/shared/leave", tag = "members", operation_id = "leave_shared_folder", request_body = Leave,
     responses((status = 200, description = "You left the folder. Only its owner can add you again.", body = Done)),
@@ -151,7 +196,7 @@ impl From<FolderMember> for MemberJson {
 }
 
 impl From<SharedWithMe> for SharedFolderJson {
-    fn from(SharedWithMe { root, name, owner, member }: SharedWithMe) -> Self {
+    fn from(SharedWithMe { root, name, owner, member, .. }: SharedWithMe) -> Self {
         let since = text_form::time(member.since_ms);
         Self { root: text_form::shared_root(root), name, owner, role: member.role.into(), since }
     }

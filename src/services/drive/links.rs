@@ -132,6 +132,8 @@ pub(crate) enum Membership {
     Stands {
         name: String,
         member: MemberRecord,
+        /// Set if a single file is shared, with its path for members.
+        file: Option<Box<Entry>>,
     },
 }
 
@@ -169,12 +171,13 @@ impl DriveService {
                 if tree::query::member(view, tree, member.folder, member.user)?.is_none() {
                     return Ok(Membership::Gone);
                 }
-                let folder = SharedFolder::open(view, tree, member.folder, member.user)?;
-                let stands = |folder: SharedFolder| Membership::Stands {
-                    name: folder.name().to_owned(),
-                    member: folder.member(),
+                let Some(folder) = SharedFolder::open(view, tree, member.folder, member.user)? else {
+                    return Ok(Membership::Away);
                 };
-                Ok(folder.map_or(Membership::Away, stands))
+                let file = if folder.is_file() { folder.find(view, &At::Entry(member.folder))? } else { None };
+                let file =
+                    file.map(|found| Box::new(Entry { path: folder.shown(&found.path()), record: found.record }));
+                Ok(Membership::Stands { name: folder.name().to_owned(), member: folder.member(), file })
             })
             .await?;
         Ok(found.unwrap_or(Membership::Gone))

@@ -1,9 +1,9 @@
 //! Search: finds entries by words in their names, page by page.
 //! Owns: where a search continues, and how much of a tree one request examines.
 
-use onggi_cluster::metadata::tree;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::query::{Walk, WalkPage};
+use onggi_cluster::metadata::tree::{self, EntryRecord};
 
 use super::actor::Actor;
 use super::entries::Entry;
@@ -38,6 +38,17 @@ pub struct Matches {
 impl DriveService {
     /// Searches below `folder`.
     pub async fn search(&self, actor: &Actor, folder: At, search: Search) -> Result<Matches> {
+        self.search_where(actor, folder, search, |_, _| true).await
+    }
+
+    /// `fits` is a further condition, on the name and the record.
+    pub async fn search_where(
+        &self,
+        actor: &Actor,
+        folder: At,
+        search: Search,
+        fits: impl Fn(&str, &EntryRecord) -> bool,
+    ) -> Result<Matches> {
         QUERY.check(&search.words)?;
         QUERY_WORDS.check(&search.words)?;
         let extensions = search.extensions.join(" ");
@@ -70,7 +81,7 @@ impl DriveService {
                 let key = name::folded(last);
                 let is_of_kind = extensions.is_empty()
                     || (!walked.record.is_folder() && extensions.iter().any(|extension| key.ends_with(extension)));
-                if !is_of_kind || !words.iter().all(|word| key.contains(word)) {
+                if !is_of_kind || !words.iter().all(|word| key.contains(word)) || !fits(last, &walked.record) {
                     continue;
                 }
                 if matches.entries.len() == search.limit {

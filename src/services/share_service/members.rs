@@ -1,8 +1,9 @@
-//! Members: users who are admitted to a folder of somebody else's drive (docs/files/sharing.md).
+//! Members: users who are admitted to a folder or a file of somebody else's drive (docs/files/sharing.md).
 //! Owns: names and numbers of users, and where members find their folders.
 //! Does not own: what a member can access (`drive::actor`) and change (cluster's `apply`).
 //! Invariant: every member has a row by which they find the folder, because it is written first.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::try_join_all;
@@ -13,9 +14,11 @@ use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::query::shared_folder::{self, Shared};
 use onggi_cluster::metadata::tree::{MemberRecord, MemberRole};
+use onggi_storage_engine::format::Level;
 
 use super::ShareService;
 use crate::services::drive::actor::{Actor, Member};
+use crate::services::drive::entries::Entry;
 use crate::services::drive::links::Membership;
 use crate::services::share_service::{Result, ShareError};
 use crate::services::{Error, Principal, fresh};
@@ -25,6 +28,7 @@ use crate::services::{Error, Principal, fresh};
 const ROW_LIFE: Duration = Duration::from_secs(24 * 60 * 60);
 /// Owners whose records are read concurrently.
 const LOOKUPS_MAX: usize = 32;
+const SUGGESTIONS_MAX: usize = 10;
 
 /// A folder of somebody's drive, as other users refer to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,15 +47,20 @@ pub struct SharedWithMe {
     pub name: String,
     pub owner: String,
     pub member: MemberRecord,
+    /// Set if a single file is shared, with the actor who reaches it.
+    pub file: Option<Box<(Actor, Entry)>>,
 }
 
 impl ShareService {
     /// Adds a member, or changes the role of an existing one.
     pub async fn set_member(&self, actor: &Actor, at: At, user: &str, role: MemberRole) -> Result<FolderMember> {
-        let (folder, member) = futures::try_join!(self.folder(actor, at), self.user(user))?;
-        let owner = actor.principal.user;
+        let (entry, member) = (self.drive.entry(actor, at).await?.record, self.user(user).await?);
+        let (owner, folder) = (actor.principal.user, entry.id);
+        if !entry.is_folder() {
+            self.metadata.require_level(Level(2)).await?;
+        }
         if member.id == owner {
-            return Err(ShareError::Invalid("the folder is yours"));
+            return Err(ShareError::Invalid("you cannot share with yourself"));
         }
         if folder == EntryId::ROOT {
             return Err(ShareError::Invalid("share a folder, not the whole drive"));
@@ -67,7 +76,7 @@ impl ShareService {
 
     /// Returns the members, except those whose account was deleted.
     pub async fn members(&self, actor: &Actor, at: At) -> Result<Vec<FolderMember>> {
-        let folder = self.folder(actor, at).await?;
+        let folder = self.entry_id(actor, at).await?;
         let members = self.drive.members(actor, folder).await?;
         let named = self.metadata.read_system(move |view| {
             let mut named = Vec::with_capacity(members.len());
@@ -81,7 +90,7 @@ impl ShareService {
     }
 
     pub async fn remove_member(&self, actor: &Actor, at: At, user: &str) -> Result<()> {
-        let (folder, member) = futures::try_join!(self.folder(actor, at), self.user(user))?;
+        let (folder, member) = futures::try_join!(self.entry_id(actor, at), self.user(user))?;
         self.drive.remove_member(actor, folder, member.id).await?;
         audit(actor, "remove a member", &member.name, folder);
         Ok(())
@@ -106,6 +115,11 @@ impl ShareService {
 
     /// Returns the folders of others that the actor is a member of.
     pub async fn shared_with(&self, actor: &Actor) -> Result<Vec<SharedWithMe>> {
+        Ok(self.all_shared_with(actor).await?.into_iter().filter(|shared| shared.file.is_none()).collect())
+    }
+
+    /// Returns single files, too.
+    pub async fn all_shared_with(&self, actor: &Actor) -> Result<Vec<SharedWithMe>> {
         let me = actor.principal.owner_key();
         let rows = self.metadata.read_owner(me, move |view| shared_folder::shared(view, me)).await?;
         let mut found = Vec::new();
@@ -121,8 +135,10 @@ impl ShareService {
             return Ok(None);
         };
         match self.drive.membership(&as_member).await? {
-            Membership::Stands { name, member } => {
-                Ok(Some(SharedWithMe { root, name, owner: as_member.principal.name, member }))
+            Membership::Stands { name, member, file } => {
+                let owner = as_member.principal.name.clone();
+                let file = file.map(|file| Box::new((as_member, *file)));
+                Ok(Some(SharedWithMe { root, name, owner, member, file }))
             }
             Membership::Away => Ok(None),
             Membership::Gone => {
@@ -142,12 +158,29 @@ impl ShareService {
         Ok(owner.map(|owner| Actor::of_member(owner, member, device)))
     }
 
-    async fn folder(&self, actor: &Actor, at: At) -> Result<EntryId> {
-        let entry = self.drive.entry(actor, at).await?.record;
-        if !entry.is_folder() {
-            return Err(Error::Refused(Refusal::NotAFolder).into());
-        }
-        Ok(entry.id)
+    /// Returns some users with whom the actor can share and whose names begin with the text, whatever its case.
+    pub async fn suggest(&self, actor: &Actor, beginning: &str) -> Result<Vec<String>> {
+        let (me, beginning) = (actor.principal.user, beginning.to_lowercase());
+        let users = self.metadata.read_system(account::query::users).await?;
+        let others = users.into_iter().filter(|user| user.enabled && user.id != me).map(|user| user.name);
+        let names: BTreeSet<String> = others.filter(|name| name.to_lowercase().starts_with(&beginning)).collect();
+        Ok(names.into_iter().take(SUGGESTIONS_MAX).collect())
+    }
+
+    /// Returns the names of the users that still exist.
+    pub async fn names(&self, users: BTreeSet<UserId>) -> Result<BTreeMap<UserId, String>> {
+        let names = self.metadata.read_system(move |view| {
+            let mut names = BTreeMap::new();
+            for user in &users {
+                names.extend(account::query::user(view, *user)?.map(|user| (user.id, user.name)));
+            }
+            Ok(names)
+        });
+        Ok(names.await?)
+    }
+
+    async fn entry_id(&self, actor: &Actor, at: At) -> Result<EntryId> {
+        Ok(self.drive.entry(actor, at).await?.record.id)
     }
 
     async fn user(&self, name: &str) -> Result<UserRecord> {

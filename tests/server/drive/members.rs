@@ -232,6 +232,75 @@ async fn members_hear_of_changes_and_of_nothing_else() {
     assert_eq!(waited.error(), because(404, "not_found"));
 }
 
+#[tokio::test]
+async fn a_shared_file_opens_nothing_beside_it() {
+    let node = Node::start(&[]);
+    let (ana, ben) = (Client::of(&node, "ana").await, Client::of(&node, "ben").await);
+    let first = ana.put("/work/plan.txt", "", b"first").await.ok();
+    let secret = ana.put("/work/secret.txt", "", b"secret").await.ok();
+    ana.put("/work/old.txt", "", b"old").await.ok();
+    ana.call("/files/delete", json!({ "path": "/work/old.txt" })).await.ok();
+    let_in(&ana, "/work/plan.txt", "ben", "viewer").await;
+    let listed = ben.call("/shared/list", json!({})).await.ok();
+    let file = &listed["files"][0];
+    assert_eq!(
+        (&listed["folders"], &file["owner"], &file["entry"]["path"]),
+        (&json!([]), &json!("ana"), &json!("/plan.txt"))
+    );
+    let member = Member { client: &ben, root: file["root"].as_str().unwrap().to_owned() };
+    assert_eq!(member.get("/plan.txt").await.body, "first");
+    assert_eq!(member.put("/plan.txt", "&mode=overwrite", b"x").await.error(), because(403, "denied"));
+
+    let_in(&ana, "/work/plan.txt", "ben", "editor").await;
+    assert_eq!(member.put("/plan.txt", "&mode=overwrite", b"second").await.ok()["path"], "/plan.txt");
+    member.call("restore", json!({ "path": "/plan.txt", "rev": first["rev"] })).await.ok();
+    let in_pieces = async |argument| {
+        let session = ben.begin_upload(&format!("resumable&root={}", member.root), 5, argument).await;
+        ben.put_piece(&session, b"third", 0, 5).await
+    };
+    assert_eq!(in_pieces(json!({ "path": "/plan.txt", "autorename": true })).await.error(), because(409, "exists"));
+    assert_eq!(in_pieces(json!({ "path": "/new.txt" })).await.error(), because(403, "denied"));
+    assert_eq!(in_pieces(json!({ "path": "/plan.txt", "mode": "overwrite" })).await.ok()["path"], "/plan.txt");
+    assert_eq!(member.put("/plan.txt", "&autorename=true", b"x").await.error(), because(409, "exists"));
+    for path in ["/secret.txt", "/new.txt", "/plan.txt/below"] {
+        assert_eq!(member.put(path, "&mode=overwrite", b"x").await.error(), because(403, "denied"), "{path}");
+    }
+    for (operation, argument, status) in [
+        ("download", json!({ "path": "/secret.txt" }), 404),
+        ("download", json!({ "id": secret["id"] }), 404),
+        ("list_revisions", json!({ "path": "/old.txt" }), 404),
+        ("list", json!({}), 409),
+        ("activity", json!({}), 409),
+        ("download_zip", json!({ "path": "" }), 409),
+        ("delete", json!({ "path": "/plan.txt" }), 403),
+        ("move", json!({ "from": "/plan.txt", "to": "/b.txt" }), 403),
+        ("copy", json!({ "from": "/plan.txt", "to": "/b.txt" }), 403),
+        ("create_folder", json!({ "path": "/plan.txt", "autorename": true }), 403),
+    ] {
+        assert_eq!(member.call(operation, argument).await.error().0, status, "{operation}");
+    }
+    assert_eq!(member.call("search", json!({ "query": "txt" })).await.ok()["entries"], json!([]));
+    assert_eq!(ana.paths("").await, ["/work/", "/work/plan.txt", "/work/secret.txt"]);
+
+    ana.call("/files/move", json!({ "from": "/work/plan.txt", "to": "/done.txt" })).await.ok();
+    assert_eq!(member.get("/done.txt").await.body, "third");
+    ana.call("/files/delete", json!({ "path": "/done.txt" })).await.ok();
+    assert_eq!(member.get("/done.txt").await.error(), because(404, "not_found"));
+    assert_eq!(ben.call("/shared/list", json!({})).await.ok()["files"], json!([]));
+}
+
+#[tokio::test]
+async fn other_users_are_suggested_unless_the_operator_says_no() {
+    for (setting, expected) in [("true", json!(["Anton"])), ("false", json!([]))] {
+        let node = Node::start(&["--set", &format!("drive.suggest_users={setting}")]);
+        let ana = Client::of(&node, "ana").await;
+        for arguments in [["create", "Anton"], ["create", "ivan"], ["create", "andy"], ["disable", "andy"]] {
+            node.admin_ok(&["user", arguments[0], arguments[1]]);
+        }
+        assert_eq!(ana.call("/members/suggest", json!({ "query": "aN" })).await.ok()["users"], expected);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shared_folder_from_a_terminal() {
     let node = Node::start(&[]);

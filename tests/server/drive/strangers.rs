@@ -18,11 +18,13 @@ const GOOGLE: &str = include_str!("../../../src/files/compat/google.rs");
 /// Routes without a token: their responses are public, or the URL or cursor is the credential.
 const OPEN: [&str; 3] = ["/discovery/v1/apis/drive/v3/rest", "/t/{link}", "/2/files/list_folder/longpoll"];
 /// Operations that cannot name anything of another user.
-const OF_ONESELF: [(Method, &str); 5] = [
+const OF_ONESELF: [(Method, &str); 7] = [
     (Method::GET, "/account"),
     (Method::POST, "/files/create_folder"),
+    (Method::POST, "/files/list_starred"),
     (Method::POST, "/files/list_trash"),
     (Method::POST, "/files/upload"),
+    (Method::POST, "/members/suggest"),
     (Method::POST, "/shared/list"),
 ];
 /// Optional fields that are set. The last two give an update something to change.
@@ -113,7 +115,7 @@ impl Things {
     fn value(&self, operation: &Operation, field: &str) -> Value {
         let refers_to_entry = operation.document.iter().any(|field| field.name == "path");
         match (operation.path.as_str(), field) {
-            ("/files/download", "path") => json!("/secret.txt"),
+            ("/files/download" | "/files/thumbnail", "path") => json!("/secret.txt"),
             ("/files/rewind", "to") => json!("2099-01-01T00:00:00Z"),
             ("/links/update" | "/links/revoke", "id") => self.link["id"].clone(),
             (_, "id") if refers_to_entry => self.file["id"].clone(),
@@ -127,6 +129,7 @@ impl Things {
             (_, "user") => json!("root"),
             (_, "device") => json!("laptop"),
             (_, "label" | "query") => json!("secret"),
+            (_, "starred") => json!(true),
             (_, "password") => Value::Null,
             (_, "first" | "at") => json!(0),
             (_, "bytes") => json!(1),

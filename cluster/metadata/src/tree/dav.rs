@@ -5,11 +5,15 @@ use crate::apply::Decision;
 use crate::error::Result;
 use crate::field::{Field, Record};
 use crate::id::EntryId;
-use crate::key::TreeSpace;
+use crate::key::{TreeKey, TreeSpace};
 use crate::outcome::{Outcome, Refusal};
 use crate::tree::apply::draft::TreeDraft;
 use crate::tree::command::At;
-use crate::view::{MetadataView, record};
+use crate::tree::query::list::page;
+use crate::view::{KeyRange, MetadataView, record};
+
+/// Records that `entries_with` reads for one page.
+const ROWS_MAX: usize = 5_000;
 
 /// It goes when its entry is purged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field, Record)]
@@ -44,6 +48,26 @@ pub struct DavLock {
 
 pub fn dav(view: &dyn MetadataView, tree: TreeSpace, entry: EntryId) -> Result<DavRecord> {
     Ok(record(view, &tree.dav(entry))?.unwrap_or_default())
+}
+
+/// Returns entries from `from` on whose record is wanted, and where to go on. They may be in the trash.
+pub fn entries_with(
+    view: &dyn MetadataView,
+    tree: TreeSpace,
+    from: EntryId,
+    limit: usize,
+    is_wanted: impl Fn(&DavRecord) -> bool,
+) -> Result<(Vec<EntryId>, Option<EntryId>)> {
+    let range = KeyRange { from: tree.dav(from), to: tree.dav(EntryId(u64::MAX)) };
+    let mut entries = Vec::new();
+    for (row, (key, stored)) in page::<DavRecord>(view, &range, ROWS_MAX + 1)?.into_iter().enumerate() {
+        let TreeKey::Dav(entry) = key else { continue };
+        if entries.len() == limit || row == ROWS_MAX {
+            return Ok((entries, Some(entry)));
+        }
+        entries.extend(is_wanted(&stored).then_some(entry));
+    }
+    Ok((entries, None))
 }
 
 /// Refused unless `next` has the step after the stored one.

@@ -1,6 +1,7 @@
 //! Queries of a tree: the place of an entry, the contents of a folder, changes, the trash.
 //! Owns: paths to entries and back, and the pages of folders, revisions, feed, trash, sessions, links and copies.
 
+mod activity;
 pub mod as_bucket;
 mod changes;
 mod file_keys;
@@ -15,6 +16,7 @@ mod whereabouts;
 pub use crate::tree::twins::{
     comparisons, region_drive, region_drives, region_mark, twin, twin_of, twins_beyond, unsettled, waiting_last,
 };
+pub use activity::{Action, Activity, Happening, activity};
 pub use changes::{ChangesAfter, ChangesPage, TreeEvent, changes};
 pub use find::{DEPTH_MAX, Found, Route, Spot, find, find_below, route_of, tree, wherever};
 pub use list::{

@@ -1,7 +1,9 @@
-//! Members: users who have access to a folder of the tree, and what they may change there
+//! Members: users who have access to a folder or a file of the tree, and what they may change there
 //! (docs/internals/file-tree.md).
 //! Owns: the checks that a member's change begins and ends in the folder, and deletes nothing for good.
 //! Invariant: changes that are not listed here are reserved for the owner.
+
+use onggi_storage_engine::format::Level;
 
 use crate::apply::{Decision, Draft};
 use crate::error::Result;
@@ -19,7 +21,7 @@ const MEMBERS_MAX: usize = 1_000;
 
 /// Adds a member, or changes the role of one.
 pub(crate) fn set(tree: &mut TreeDraft<'_, '_>, folder: EntryId, user: UserId, role: MemberRole) -> Decision<Outcome> {
-    if !tree.find(&At::Entry(folder))?.record.is_folder() {
+    if !tree.find(&At::Entry(folder))?.record.is_folder() && tree.bucket.draft.level < Level(2) {
         return Err(Refusal::NotAFolder.into());
     }
     let members = query::members(tree.bucket.draft.view(), tree.space, folder)?;
@@ -59,7 +61,8 @@ pub(crate) fn admit(tree: &TreeDraft<'_, '_>, folder: EntryId, change: &TreeChan
     if !folder.is_editor() {
         return Err(Refusal::RoleForbids.into());
     }
-    let change = Within { tree, folder: &folder }.placed(change.clone())?;
+    let within = Within { tree, folder: &folder };
+    let change = if folder.is_file() { within.on_file(change.clone()) } else { within.placed(change.clone()) }?;
     Ok(Admitted { change, folder: Some(folder) })
 }
 
@@ -117,6 +120,28 @@ impl Within<'_, '_, '_> {
         })
     }
 
+    /// A shared file only gets revisions. A renamed copy would lie among entries that are not shared.
+    fn on_file(&self, change: TreeChange) -> Decision<TreeChange> {
+        let (shared, path) = (self.folder, self.folder.rooted(&[]));
+        match change {
+            TreeChange::PutFile(put) if shared.is_file_at(&put.path) => {
+                Ok(TreeChange::PutFile(PutFile { path, rename: None, ..put }))
+            }
+            TreeChange::FinishSession(finish) if shared.is_file_at(&finish.path) => {
+                Ok(TreeChange::FinishSession(FinishSession { path, rename: None, ..finish }))
+            }
+            TreeChange::Restore { entry, .. } => {
+                shared.find(self.view(), &At::Entry(entry))?.ok_or(Refusal::NoSuchEntry)?;
+                Ok(change)
+            }
+            TreeChange::CreateSession(_)
+            | TreeChange::AppendSession(_)
+            | TreeChange::DeclareSession { .. }
+            | TreeChange::AbortSession { .. } => Ok(change),
+            _ => Err(Refusal::RoleForbids.into()),
+        }
+    }
+
     /// Refuses the shared folder itself: it is among entries that are not shared, and an automatic rename would put the
     /// new entry there, too.
     fn below(&self, path: &[EntryName]) -> Decision<TreePath> {
@@ -140,7 +165,7 @@ impl Within<'_, '_, '_> {
 }
 
 impl TreeDraft<'_, '_> {
-    /// Called for a folder that is deleted for good.
+    /// Called for an entry that is deleted for good.
     pub(crate) fn forget_members(&mut self, folder: EntryId) -> Result<()> {
         for (user, _) in query::members(self.bucket.draft.view(), self.space, folder)? {
             self.bucket.draft.delete(self.space.member(folder, user));

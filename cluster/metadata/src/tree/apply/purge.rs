@@ -72,10 +72,7 @@ impl Removal {
     /// Removes the entry itself with its revisions and its place.
     fn remove_entry(&mut self, tree: &mut TreeDraft<'_, '_>, record: &EntryRecord) -> Result<()> {
         let totals = match &record.kind {
-            EntryKind::Folder(_) => {
-                tree.forget_members(record.id)?;
-                Totals { folders: 1, ..Totals::default() }
-            }
+            EntryKind::Folder(_) => Totals { folders: 1, ..Totals::default() },
             EntryKind::File(file) => {
                 let others = query::revisions(tree.bucket.draft.view(), tree.space, record.id, None, usize::MAX)?;
                 for revision in &others {
@@ -87,6 +84,7 @@ impl Removal {
             }
         };
         tree.bucket.draft.delete(tree.space.place(record.id));
+        tree.forget_members(record.id)?;
         dav::forget(tree, record.id)?;
         tree.forget_stood(record.id)?;
         self.removed = TotalsChange::coming(totals).added_to(self.removed)?;

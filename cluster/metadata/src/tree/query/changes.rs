@@ -86,11 +86,11 @@ pub fn changes(
     Ok(page)
 }
 
-struct Asked<'a> {
-    view: &'a dyn MetadataView,
-    space: TreeSpace,
-    folder: EntryId,
-    recursive: bool,
+pub(super) struct Asked<'a> {
+    pub(super) view: &'a dyn MetadataView,
+    pub(super) space: TreeSpace,
+    pub(super) folder: EntryId,
+    pub(super) recursive: bool,
 }
 
 impl Asked<'_> {
@@ -98,7 +98,7 @@ impl Asked<'_> {
         if self.recursive { route.contains(self.folder) } else { route.folder() == self.folder }
     }
 
-    fn removed(&self, parent: EntryId, key: &str) -> Result<Option<TreeEvent>> {
+    pub(super) fn removed(&self, parent: EntryId, key: &str) -> Result<Option<TreeEvent>> {
         let route = route_of(self.view, self.space, parent)?.filter(|route| self.is_about(route));
         let Some(route) = route else { return Ok(None) };
         let vacated: Option<VacatedRecord> = record(self.view, &self.space.vacated(parent, key))?;
@@ -109,7 +109,7 @@ impl Asked<'_> {
 
     /// Whether `parent` was in the requested folder at the change `seq`. An entry that left `parent` before `parent`
     /// came here was never here, and those who may only see this folder must not learn its name.
-    fn held(&self, parent: EntryId, seq: u64) -> Result<bool> {
+    pub(super) fn held(&self, parent: EntryId, seq: u64) -> Result<bool> {
         let mut at = parent;
         for _ in 0..ROUTE_MAX {
             if at == self.folder || self.folder == EntryId::ROOT {

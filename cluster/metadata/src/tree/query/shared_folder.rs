@@ -1,4 +1,5 @@
 //! Shared folder: a folder as one of its members sees it, as the root of all paths (docs/internals/file-tree.md).
+//! A shared file is the only entry below such a root.
 //! Owns: the contents of the folder, in one state of the tree. Does not own: what a role may change (`apply`).
 
 use std::ops::ControlFlow;
@@ -23,6 +24,7 @@ pub struct SharedFolder {
     above: TreePath,
     /// The same path as text, with a slash before each name.
     path: String,
+    is_file: bool,
 }
 
 impl SharedFolder {
@@ -31,7 +33,17 @@ impl SharedFolder {
         let Some(member) = member(view, space, folder, user)? else { return Ok(None) };
         let Some(above) = path_to(view, space, folder)? else { return Ok(None) };
         let path = above.iter().flat_map(|name| ["/", &name.name]).collect();
-        Ok(Some(Self { space, folder, member, above, path }))
+        let is_file = find(view, space, &At::Entry(folder))?.is_some_and(|found| !found.record.is_folder());
+        Ok(Some(Self { space, folder, member, above, path, is_file }))
+    }
+
+    pub fn is_file(&self) -> bool {
+        self.is_file
+    }
+
+    /// Whether a single file is shared, and this is its path for members.
+    pub fn is_file_at(&self, path: &[EntryName]) -> bool {
+        self.is_file && matches!((path, self.above.last()), ([asked], Some(own)) if asked.key == own.key)
     }
 
     /// An editor may also see the history.
@@ -48,9 +60,9 @@ impl SharedFolder {
         self.above.last().map_or("", |name| &name.name)
     }
 
-    /// The same path, from the root of the tree.
+    /// The same path, from the root of the tree. Other names than that of a shared file lead below it, where nothing is.
     pub fn rooted(&self, path: &[EntryName]) -> TreePath {
-        [&self.above[..], path].concat()
+        if self.is_file_at(path) { self.above.clone() } else { [&self.above[..], path].concat() }
     }
 
     pub fn is(&self, found: &Found) -> bool {
@@ -74,6 +86,7 @@ impl SharedFolder {
     /// Turns a path from the root into one for members, which does not tell where the folder is.
     pub fn shown(&self, path: &str) -> String {
         match path.strip_prefix(&self.path) {
+            _ if self.is_file => format!("/{}", self.name()),
             Some("") => "/".to_owned(),
             Some(below) if below.starts_with('/') => below.to_owned(),
             // The path is from before the folder was moved.

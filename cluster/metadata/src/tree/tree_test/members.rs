@@ -290,6 +290,27 @@ fn members_go_with_the_folder() {
 }
 
 #[test]
+fn members_go_with_a_shared_file() {
+    for by_trash in [true, false] {
+        let (mut bed, _) = bed(MemberRole::Viewer);
+        let entry = bed.entry("in/a.txt");
+        let rev = bed.find("in/a.txt").unwrap().record.file().unwrap().head.rev;
+        let too_early = bed.change(TreeChange::SetMember { folder: entry, user: MEMBER, role: MemberRole::Editor });
+        assert_eq!(refusal(&too_early), Some(&Refusal::NotAFolder), "release 0.1.0 decides the same");
+        bed.group.level = onggi_storage_engine::format::Level(2);
+        bed.let_in(entry, MemberRole::Editor);
+        let change = match by_trash.then(|| bed.change(TreeChange::Trash { at: At::Entry(entry), expected_rev: None }))
+        {
+            Some(Outcome::EntryChanged(deleted)) => TreeChange::Purge { trashed: deleted.trashed.unwrap(), limit: 100 },
+            _ => TreeChange::RemoveRevision { entry, rev },
+        };
+        bed.change(change);
+        bed.check();
+        assert_eq!(query::members(&bed.group.records, space(), entry).unwrap(), []);
+    }
+}
+
+#[test]
 fn a_row_that_was_noted_again_is_not_forgotten() {
     let mut bed = Bed::new();
     let rows = |bed: &Bed| crate::tree::query::shared_folder::shared(&bed.group.records, owner()).unwrap();

@@ -1,0 +1,121 @@
+//! Activity: the feed read backwards, as what last happened to each entry below a folder.
+//! Invariant: it names nothing that was never in the folder, and nothing that was deleted for good.
+
+use std::ops::ControlFlow;
+
+use onggi_storage_engine::format::Record;
+
+use crate::error::{Error, ErrorKind, Result};
+use crate::id::EntryId;
+use crate::key::{TreeKey, TreeSpace};
+use crate::tree::command::At;
+use crate::tree::query::changes::{Asked, ROWS_MAX, TreeEvent};
+use crate::tree::query::find::find;
+use crate::tree::query::list::{trash_item, tree_key};
+use crate::tree::query::past::stood;
+use crate::tree::{Author, ChangeRecord, EntryRecord, FormerPlace, RevisionReason};
+use crate::view::MetadataView;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    Added,
+    Changed,
+    /// It came back from the trash, or got earlier contents again.
+    Restored,
+    /// `from` is missing if its folder was elsewhere then.
+    Renamed {
+        from: Option<String>,
+    },
+    Moved,
+    MovedOut,
+    Deleted,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Happening {
+    pub action: Action,
+    pub time_ms: u64,
+    /// Only revisions and the trash record it.
+    pub by: Option<Author>,
+    pub event: TreeEvent,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Activity {
+    pub folder: EntryId,
+    /// Only rows of the feed before this seq are read.
+    pub before: u64,
+    /// Leaves out folders, and whatever is no longer there.
+    pub files_only: bool,
+    pub limit: usize,
+}
+
+/// Returns the newest first, and `before` for the next page. A page reads a bounded number of rows, so it may be empty
+/// although more follows.
+pub fn activity(view: &dyn MetadataView, space: TreeSpace, wanted: Activity) -> Result<(Vec<Happening>, Option<u64>)> {
+    let mut rows = Vec::new();
+    view.scan_reverse(&space.change(0)[..]..&space.change(wanted.before)[..], &mut |key, value| {
+        rows.push((tree_key(key), ChangeRecord::from_bytes(value)));
+        if rows.len() == ROWS_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })?;
+    let asked = Asked { view, space, folder: wanted.folder, recursive: true };
+    let (mut found, mut last, is_cut) = (Vec::new(), None, rows.len() == ROWS_MAX);
+    for (key, row) in rows {
+        let TreeKey::Change { seq } = key? else {
+            return Err(Error::new(ErrorKind::Corrupt, "unexpected key in the feed"));
+        };
+        if found.len() == wanted.limit {
+            return Ok((found, last));
+        }
+        last = Some(seq);
+        found.extend(match row? {
+            ChangeRecord::Entry(entry) => of_entry(&asked, entry, wanted.files_only)?,
+            ChangeRecord::Vacated { .. } if wanted.files_only => None,
+            ChangeRecord::Vacated { parent, key } => of_vacated(&asked, parent, &key, seq)?,
+        });
+    }
+    Ok((found, last.filter(|_| is_cut)))
+}
+
+fn of_entry(asked: &Asked<'_>, entry: EntryId, files_only: bool) -> Result<Option<Happening>> {
+    let found = find(asked.view, asked.space, &At::Entry(entry))?;
+    let found = found.filter(|found| found.route.contains(asked.folder) && !(files_only && found.record.is_folder()));
+    let Some(found) = found else { return Ok(None) };
+    let written = found.record.file().map_or(0, |file| file.head.rev);
+    let (action, time_ms, by) = match stood(asked.view, asked.space, entry)?.pop().filter(|(seq, _)| *seq > written) {
+        None => of_contents(&found.record),
+        Some((seq, former)) => {
+            let action = match former.place {
+                FormerPlace::Trash => Action::Restored,
+                FormerPlace::Folder { parent, name } if parent == found.route.folder() => {
+                    Action::Renamed { from: asked.held(parent, seq)?.then_some(name.name) }
+                }
+                FormerPlace::Folder { .. } => Action::Moved,
+            };
+            (action, former.until_ms, None)
+        }
+    };
+    Ok(Some(Happening { action, time_ms, by, event: TreeEvent::Changed { path: found.path(), entry: found.record } }))
+}
+
+fn of_contents(record: &EntryRecord) -> (Action, u64, Option<Author>) {
+    let Some(file) = record.file() else { return (Action::Added, record.created_ms, None) };
+    let action = match file.head.reason {
+        RevisionReason::Restore => Action::Restored,
+        _ if file.revisions == 0 && file.head.modified_ms <= record.created_ms => Action::Added,
+        _ => Action::Changed,
+    };
+    (action, file.head.modified_ms, Some(file.head.author.clone()))
+}
+
+/// An entry that is in the folder again, or still, has a row of its own.
+fn of_vacated(asked: &Asked<'_>, parent: EntryId, key: &str, seq: u64) -> Result<Option<Happening>> {
+    let Some(event @ TreeEvent::Removed { entry, time_ms, .. }) = asked.removed(parent, key)? else { return Ok(None) };
+    if let Some(item) = trash_item(asked.view, asked.space, seq)? {
+        return Ok(Some(Happening { action: Action::Deleted, time_ms, by: Some(item.by), event }));
+    }
+    let now = find(asked.view, asked.space, &At::Entry(entry))?;
+    let is_last_move = stood(asked.view, asked.space, entry)?.pop().is_some_and(|(last, _)| last == seq);
+    let is_outside = now.is_some_and(|found| !found.route.contains(asked.folder));
+    Ok((is_outside && is_last_move).then_some(Happening { action: Action::MovedOut, time_ms, by: None, event }))
+}

@@ -1,0 +1,97 @@
+//! What helps people find files again: the activity of a folder, and stars.
+//! Owns: who may see the past, and the property in which a star is stored.
+
+use onggi_cluster::id::EntryId;
+use onggi_cluster::metadata::outcome::Refusal;
+use onggi_cluster::metadata::tree;
+use onggi_cluster::metadata::tree::command::At;
+use onggi_cluster::metadata::tree::dav::{self, DavProperty, DavRecord};
+use onggi_cluster::metadata::tree::query::{Action, Activity, Happening, TreeEvent};
+
+use crate::services::drive::DriveService;
+use crate::services::drive::actor::Actor;
+use crate::services::drive::entries::Entry;
+use crate::services::drive::feed::Item;
+use crate::services::{Error, RESOLVE_ATTEMPTS_MAX, Result};
+
+/// A star is the WebDAV property that Nextcloud's clients call a favourite.
+const STAR: (&str, &str) = ("http://owncloud.org/ns", "favorite");
+
+/// What last happened to an entry.
+pub struct Happened {
+    pub action: Action,
+    pub time_ms: u64,
+    pub by: Option<tree::Author>,
+    pub item: Item,
+}
+
+pub struct ActivityPage {
+    /// `None` begins with the newest.
+    pub before: Option<u64>,
+    pub files_only: bool,
+    pub limit: usize,
+}
+
+impl DriveService {
+    /// Returns the newest first, and `before` for the next page. Like revisions, it is not for viewers.
+    pub async fn activity(&self, actor: &Actor, at: At, page: ActivityPage) -> Result<(Vec<Happened>, Option<u64>)> {
+        let ActivityPage { before, files_only, limit } = page;
+        let found = self.read_within(actor, move |view, reach| {
+            if !reach.is_editors() {
+                return Ok(Err(Refusal::RoleForbids));
+            }
+            let Some(top) = reach.find(view, &at)? else { return Ok(Err(Refusal::NoSuchEntry)) };
+            let Some(folder) = top.record.folder() else { return Ok(Err(Refusal::NotAFolder)) };
+            let before = before.unwrap_or(folder.subtree_seq + 1);
+            let wanted = Activity { folder: top.record.id, before, files_only, limit };
+            let (found, next) = tree::query::activity(view, reach.tree, wanted)?;
+            let shown = |Happening { action, time_ms, by, event }| {
+                let item = match event {
+                    TreeEvent::Changed { path, entry } => Item::Entry(Entry { path, record: entry }),
+                    TreeEvent::Removed { path, entry, was_folder, .. } => Item::Removed { path, entry, was_folder },
+                };
+                Happened { action, time_ms, by, item: reach.shown_item(item) }
+            };
+            Ok(Ok((found.into_iter().map(shown).collect(), next)))
+        });
+        found.await?.map_err(Error::Refused)
+    }
+
+    pub async fn star(&self, actor: &Actor, at: At, is_starred: bool) -> Result<()> {
+        let entry = self.entry(actor, at).await?.record.id;
+        for _ in 0..RESOLVE_ATTEMPTS_MAX {
+            let mut record = self.dav(actor, entry).await?;
+            if has_star(&record) == is_starred {
+                return Ok(());
+            }
+            let (namespace, name) = (STAR.0.to_owned(), STAR.1.to_owned());
+            record.properties.retain(|property| !is_star(property));
+            record.properties.extend(is_starred.then(|| DavProperty { namespace, name, content: "1".to_owned() }));
+            if self.set_dav(actor, entry, record).await? {
+                return Ok(());
+            }
+        }
+        Err(Error::Vanished)
+    }
+
+    /// Returns a page of the starred entries that are not in the trash, and `from` for the next one.
+    pub async fn starred(&self, actor: &Actor, from: EntryId, limit: usize) -> Result<(Vec<Entry>, Option<EntryId>)> {
+        self.read(actor, move |view, space| {
+            let (starred, next) = dav::entries_with(view, space, from, limit, has_star)?;
+            let mut entries = Vec::with_capacity(starred.len());
+            for entry in starred {
+                entries.extend(tree::query::find(view, space, &At::Entry(entry))?.map(Entry::from));
+            }
+            Ok((entries, next))
+        })
+        .await
+    }
+}
+
+fn is_star(property: &DavProperty) -> bool {
+    (property.namespace.as_str(), property.name.as_str()) == STAR
+}
+
+pub fn has_star(record: &DavRecord) -> bool {
+    record.properties.iter().any(|property| is_star(property) && property.content == "1")
+}

@@ -1,0 +1,255 @@
+//! Thumbnails: small pictures of stored files (docs/internals/file-tree.md).
+//! Owns: which of them are kept, whose turn it is, and the processes that make them. Does not own: who may see one. The
+//! caller proves that with the `StoredFile`.
+//! Invariant: neither a thumbnail nor the bytes that it is made of are written to a disk.
+
+pub mod maker;
+
+use std::collections::HashMap;
+use std::fs::File;
+use std::io;
+use std::num::NonZeroUsize;
+use std::ops::Range;
+use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::path::PathBuf;
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use onggi_cluster::id::{EntryId, UserId};
+use parking_lot::Mutex;
+use quick_cache::Weighter;
+use quick_cache::sync::Cache;
+use rustix::fs::{MemfdFlags, memfd_create};
+use rustix::process::Signal;
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
+
+use crate::services::Error;
+use crate::services::drive::DriveService;
+use crate::services::drive::revisions::StoredFile;
+use crate::services::drive::thumbnails::maker::Source;
+
+/// Limit for pictures and PDFs, which are held in memory whole.
+const SOURCE_BYTES_MAX: u64 = 128 << 20;
+/// Of a video only the beginning is read, and the end, where many have their index.
+const VIDEO_END_BYTES: u64 = 16 << 20;
+/// Requests that wait or are at work, for the files of one owner and of all.
+const WAITING_OF_OWNER_MAX: usize = 32;
+const WAITING_MAX: usize = 128;
+/// For waiting, reading and making together.
+const TIME_MAX: Duration = Duration::from_secs(60);
+const LOOK_INTERVAL: Duration = Duration::from_millis(5);
+/// What the cache needs for an item besides its picture.
+const ITEM_BYTES: u64 = 256;
+const USUAL_BYTES: u64 = 30_000;
+
+/// A JPEG or a PNG, or why the file has none.
+type Kept = Result<Bytes, &'static str>;
+
+#[derive(Debug, thiserror::Error)]
+pub enum ThumbnailError {
+    /// Asking again does not help.
+    #[error("the file has no thumbnail: {0}")]
+    Impossible(&'static str),
+    #[error("too many thumbnails are being made: try again")]
+    Busy,
+    #[error(transparent)]
+    Service(#[from] Error),
+}
+
+impl From<io::Error> for ThumbnailError {
+    fn from(error: io::Error) -> Self {
+        tracing::warn!(%error, "cannot run the process that makes a thumbnail");
+        Self::Busy
+    }
+}
+
+/// One for all disks of a process. Cheap to clone.
+#[derive(Clone)]
+pub struct Thumbnails(Arc<Shared>);
+
+struct Shared {
+    kept: Cache<Key, Kept, BySize>,
+    jobs: NonZeroUsize,
+    running: Semaphore,
+    /// Only `jobs` requests of an owner queue for `running`, so that a gallery does not hold up other users. Each request
+    /// holds a reference, which counts it.
+    owners: Mutex<HashMap<UserId, Weak<Semaphore>>>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Key {
+    owner: UserId,
+    entry: EntryId,
+    rev: u64,
+    /// A tree that is deleted and made again repeats its numbers.
+    md5: [u8; 16],
+    source: Source,
+    edge: u32,
+}
+
+#[derive(Clone)]
+struct BySize;
+
+impl Weighter<Key, Kept> for BySize {
+    fn weight(&self, _: &Key, kept: &Kept) -> u64 {
+        ITEM_BYTES + kept.as_ref().map_or(0, |picture| picture.len() as u64)
+    }
+}
+
+/// What a thumbnail is asked of.
+pub struct Wanted<'a> {
+    pub owner: UserId,
+    pub file: &'a StoredFile,
+    pub media_type: &'a str,
+    /// The length of its longer side, at most.
+    pub edge: u32,
+}
+
+impl Thumbnails {
+    pub fn new(jobs: NonZeroUsize, kept_bytes: u64) -> Self {
+        let items = usize::try_from(kept_bytes / USUAL_BYTES).unwrap_or(usize::MAX).max(1);
+        let (kept, running) = (Cache::with_weighter(items, kept_bytes, BySize), Semaphore::new(jobs.get()));
+        Self(Arc::new(Shared { kept, jobs, running, owners: Mutex::default() }))
+    }
+
+    /// Requests for the same thumbnail wait for one process, which ends when the request that began it does.
+    pub async fn get(&self, drive: &DriveService, wanted: Wanted<'_>) -> Result<Bytes, ThumbnailError> {
+        let Wanted { owner, file, media_type, edge } = wanted;
+        let source = Source::of(media_type).ok_or(ThumbnailError::Impossible("its type has none"))?;
+        if source != Source::Video && file.revision.bytes > SOURCE_BYTES_MAX {
+            return Err(ThumbnailError::Impossible("it is too large"));
+        }
+        let revision = &file.revision;
+        let key = Key { owner, entry: file.entry.record.id, rev: revision.rev, md5: revision.etag.md5, source, edge };
+        if let Some(kept) = self.0.kept.get(&key) {
+            return kept.map_err(ThumbnailError::Impossible);
+        }
+        let missing = ThumbnailError::Impossible("the server lacks the program for its type (pdftoppm, ffmpeg)");
+        let program = source.program().map(|name| installed(name).ok_or(missing)).transpose()?;
+        let of_owner = self.queue_of(owner)?;
+        let making = async {
+            let _turn = (of_owner.acquire().await, self.0.running.acquire().await);
+            let input = copy_in_memory(drive, file, source).await?;
+            let made = make(input.try_clone()?, source, edge, program).await?;
+            // The crate does not know all colour models of TIFF, such as YCbCr.
+            let is_other_tiff = made.is_err() && media_type == "image/tiff";
+            match Source::Video.program().filter(|_| is_other_tiff).and_then(installed) {
+                Some(program) => make(input, Source::Video, edge, Some(program)).await,
+                None => Ok(made),
+            }
+        };
+        let kept = timeout(TIME_MAX, self.0.kept.get_or_insert_async(&key, making)).await;
+        kept.map_err(|_| ThumbnailError::Busy)??.map_err(ThumbnailError::Impossible)
+    }
+
+    fn queue_of(&self, owner: UserId) -> Result<Arc<Semaphore>, ThumbnailError> {
+        let mut owners = self.0.owners.lock();
+        owners.retain(|_, queue| queue.strong_count() > 0);
+        let is_full = owners.values().map(Weak::strong_count).sum::<usize>() >= WAITING_MAX;
+        if is_full || owners.get(&owner).is_some_and(|queue| queue.strong_count() >= WAITING_OF_OWNER_MAX) {
+            return Err(ThumbnailError::Busy);
+        }
+        let queue = owners.get(&owner).and_then(Weak::upgrade);
+        let queue = queue.unwrap_or_else(|| Arc::new(Semaphore::new(self.0.jobs.get())));
+        owners.insert(owner, Arc::downgrade(&queue));
+        Ok(queue)
+    }
+}
+
+fn installed(program: &str) -> Option<PathBuf> {
+    let can_run = |path: &PathBuf| path.metadata().is_ok_and(|of| of.is_file() && of.permissions().mode() & 0o111 != 0);
+    let folders = std::env::var_os("PATH")?;
+    let absolute = std::env::split_paths(&folders).filter(|folder| folder.is_absolute());
+    absolute.map(|folder| folder.join(program)).find(can_run)
+}
+
+fn file_in_memory() -> io::Result<File> {
+    Ok(memfd_create("thumbnail", MemfdFlags::CLOEXEC)?.into())
+}
+
+/// What is left out of a video is a hole, which takes no memory.
+async fn copy_in_memory(drive: &DriveService, file: &StoredFile, source: Source) -> Result<File, ThumbnailError> {
+    let bytes = file.revision.bytes;
+    let first = if source == Source::Video { bytes.min(VIDEO_END_BYTES) } else { bytes };
+    let ranges: [Range<u64>; 2] = [0..first, bytes.saturating_sub(VIDEO_END_BYTES).max(first)..bytes];
+    let copy = file_in_memory()?;
+    for range in ranges.into_iter().filter(|range| !range.is_empty()) {
+        let mut at = range.start;
+        let mut pieces = drive.read_file(file, range).await?.into_pieces();
+        while let Some(piece) = pieces.next().await {
+            // The file was removed meanwhile, or its disks are away.
+            let piece = piece.map_err(|_| Error::Vanished)?;
+            copy.write_all_at(&piece, at)?;
+            at += piece.len() as u64;
+        }
+    }
+    Ok(copy)
+}
+
+async fn make(input: File, source: Source, edge: u32, program: Option<PathBuf>) -> Result<Kept, ThumbnailError> {
+    let output = file_in_memory()?;
+    // This path leads to the running binary even after an upgrade has replaced it.
+    let mut command = Command::new("/proc/self/exe");
+    command.arg0("onggi").args([maker::COMMAND, source.name(), &edge.to_string()]).args(program);
+    // The environment may have secrets.
+    command.env_clear().envs(std::env::var_os("LD_LIBRARY_PATH").map(|path| ("LD_LIBRARY_PATH", path)));
+    command.current_dir("/").stdin(input).stdout(output.try_clone()?).stderr(Stdio::null());
+    let status = Process(command.spawn()?).ended().await?;
+    if status.signal() == Some(Signal::KILL.as_raw()) {
+        // The machine was short of memory, which says nothing about the file.
+        return Err(ThumbnailError::Busy);
+    }
+    let length = output.metadata()?.len();
+    if status.code() == Some(maker::NOT_CONFINED.into()) {
+        return Ok(Err("the server's kernel has no Landlock, without which it runs no other program on it"));
+    }
+    if !status.success() || !(1..=maker::OUTPUT_BYTES_MAX).contains(&length) {
+        return Ok(Err("it is damaged, too large, or in a format that is not known"));
+    }
+    let mut picture = vec![0; length as usize];
+    output.read_exact_at(&mut picture, 0)?;
+    Ok(Ok(picture.into()))
+}
+
+/// Killed when it is dropped.
+struct Process(Child);
+
+impl Process {
+    async fn ended(mut self) -> io::Result<ExitStatus> {
+        loop {
+            match self.0.try_wait()? {
+                Some(status) => return Ok(status),
+                None => sleep(LOOK_INTERVAL).await,
+            }
+        }
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        if self.0.kill().is_ok() {
+            // The wait takes as long as the kernel needs to free its memory.
+            let _ = self.0.wait();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_owner_cannot_fill_the_queue() {
+        let thumbnails = Thumbnails::new(NonZeroUsize::MIN, 0);
+        let fill = |owner| std::iter::from_fn(|| thumbnails.queue_of(UserId(owner)).ok()).collect::<Vec<_>>();
+        let mut queues: Vec<_> = (1..=5).map(fill).collect();
+        assert_eq!(queues.iter().map(Vec::len).collect::<Vec<_>>(), [32, 32, 32, 32, 0]);
+        queues[0].truncate(30);
+        assert_eq!(fill(5).len(), 2);
+    }
+}
