@@ -73,7 +73,9 @@ function unequalForms(folder) {
 /** Checks the size of the first load: the page and all files that it names. */
 function tooLarge(folder) {
   const named = [...readFileSync(join(folder, 'index.html'), 'utf8').matchAll(/(?:src|href)="\/(assets\/[^"]+)"/g)].map((match) => match[1])
-  const bytes = ['index.html', ...named].reduce((sum, file) => sum + readFileSync(join(folder, `${file}.gz`)).length, 0)
+  // The smallest files have no compressed form.
+  const sent = (file) => readFileSync([`${file}.gz`, file].map((name) => join(folder, name)).find(existsSync))
+  const bytes = ['index.html', ...named].reduce((sum, file) => sum + sent(file).length, 0)
   return bytes > FIRST_LOAD_BYTES_MAX ? [`the first load is ${bytes} bytes, more than ${FIRST_LOAD_BYTES_MAX}`] : []
 }
 

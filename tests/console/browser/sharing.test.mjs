@@ -126,7 +126,7 @@ test('a folder that two people have, until one leaves', async () => {
 
   await person.page.click('nav >> text=Shared with me')
   await person.page.getByLabel('Leave for bob').click()
-  await person.page.waitForSelector('text=No folders are shared with you')
+  await person.page.waitForSelector('text=Nothing is shared with you')
   ana.isContent()
   person.isContent()
 })
@@ -145,7 +145,7 @@ test('a link shows its picture, unless that would use up its downloads', async (
   await ana.clicks('Edit')
   await page.locator('dialog li').getByLabel('Maximum number of downloads').fill('2')
   await ana.clicks('Save')
-  await page.waitForSelector('dialog >> text=1 of 2 downloads')
+  await page.waitForSelector('dialog >> text=0 of 2 downloads')
   await visitor.page.reload({ waitUntil: 'networkidle' })
   const [download] = await Promise.all([visitor.page.waitForEvent('download'), visitor.page.click('a:has-text("Download")')])
   assert.deepEqual([await download.failure(), await visitor.page.locator('main img').count()], [null, 0])

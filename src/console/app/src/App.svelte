@@ -1,17 +1,14 @@
-<!-- The root component: the sign-in, or the page of the current route. Pages for buckets, programs and administrators are loaded when they are opened. -->
+<!-- The root component: the sign-in, or the page of the current route. Most pages are loaded when they are opened. -->
 <script lang="ts">
   import { untrack } from 'svelte'
   import { router } from './app/route.svelte'
   import { session } from './app/session.svelte'
   import Shell from './app/Shell.svelte'
-  import Devices from './pages/Devices.svelte'
   import Drive from './pages/Drive.svelte'
-  import Search from './pages/Search.svelte'
   import Share from './pages/Share.svelte'
   import Shared from './pages/Shared.svelte'
   import SignIn from './pages/SignIn.svelte'
   import Trash from './pages/Trash.svelte'
-  import WithMe from './pages/WithMe.svelte'
   import Dialogs from './panels/Dialogs.svelte'
   import Button from './ui/Button.svelte'
   import Page from './ui/Page.svelte'
@@ -47,15 +44,21 @@
         {/if}
       {/key}
     {:else if route.page === 'search'}
-      <Search query={route.query} />
+      {#await import('./pages/Search.svelte') then { default: Search }}<Search sought={route.sought} />{:catch error}{@render failed(error)}{/await}
+    {:else if route.page === 'recent'}
+      {#await import('./pages/Recent.svelte') then { default: Recent }}<Recent />{:catch error}{@render failed(error)}{/await}
+    {:else if route.page === 'starred'}
+      {#await import('./pages/Starred.svelte') then { default: Starred }}<Starred />{:catch error}{@render failed(error)}{/await}
+    {:else if route.page === 'photos'}
+      {#await import('./pages/Photos.svelte') then { default: Photos }}<Photos />{:catch error}{@render failed(error)}{/await}
     {:else if route.page === 'trash'}
       <Trash />
     {:else if route.page === 'with-me'}
-      <WithMe />
+      {#await import('./pages/WithMe.svelte') then { default: WithMe }}<WithMe />{:catch error}{@render failed(error)}{/await}
     {:else if route.page === 'shared'}
       <Shared />
     {:else if route.page === 'devices'}
-      <Devices />
+      {#await import('./pages/Devices.svelte') then { default: Devices }}<Devices />{:catch error}{@render failed(error)}{/await}
     {:else if route.page === 'server' && !admin}
       <Page title={t('nav_server')}><p role="alert">{t('server_denied')}</p></Page>
     {:else if route.page === 'server'}

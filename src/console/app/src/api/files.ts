@@ -1,7 +1,7 @@
 // API calls for files: the tree, its revisions and its trash.
 import { ApiError, call } from './http'
 import { placed, placeOf } from './place'
-import type { Entry, FileEntry, ListPage, Revision, Rewound, TrashItem } from './types'
+import type { Entry, FileEntry, Happening, ListPage, Revision, Rewound, TrashItem } from './types'
 
 const PAGE_ENTRIES = 2000
 
@@ -29,8 +29,23 @@ export const createFolder = (path: string, autorename = false) => ask<Entry>('cr
 export const move = async (from: string, to: string, autorename = false) => relocate('move', from, to, autorename)
 export const copy = async (from: string, to: string, autorename = false) => relocate('copy', from, to, autorename)
 export const remove = (path: string) => ask<{ trashed: string; entry: Entry }>('delete', path, (path) => ({ path }))
-export const search = (query: string, signal?: AbortSignal) =>
-  post<{ entries: Entry[]; has_more: boolean }>('search', { query, limit: 500 }, signal)
+
+export type SearchKind = 'folder' | 'image' | 'video' | 'audio' | 'pdf' | 'document'
+export interface Conditions {
+  query: string
+  kinds?: SearchKind[]
+  modified_from?: string
+  modified_before?: string
+}
+type Paged<T> = T & { cursor: string | null }
+const bare = (cursor?: string | null) => (cursor ? placeOf(cursor).inner : undefined)
+
+export const search = (path: string, conditions: Conditions, page: { limit: number; cursor?: string | null }, signal?: AbortSignal) =>
+  ask<Paged<{ entries: Entry[] }>>('search', path, (path) => ({ path, ...conditions, limit: page.limit, cursor: bare(page.cursor) }), signal)
+export const activity = (path: string, page: { files_only?: boolean; cursor?: string | null }, signal?: AbortSignal) =>
+  ask<Paged<{ events: Happening[] }>>('activity', path, (path) => ({ path, files_only: page.files_only, cursor: bare(page.cursor) }), signal)
+export const star = (id: string, starred: boolean) => post<unknown>('star', { id, starred })
+export const listStarred = (cursor?: string | null) => post<Paged<{ entries: Entry[] }>>('list_starred', { cursor, limit: PAGE_ENTRIES })
 
 export const revisions = (path: string, beforeRev?: string) =>
   ask<{ entries: Revision[]; has_more: boolean }>('list_revisions', path, (path) => ({ path, limit: 50, before_rev: beforeRev }))
@@ -84,6 +99,9 @@ export function contentAddress(path: string, options: { rev?: string; inline?: b
   if (options.inline) query.set('inline', 'true')
   return `/files/download?${query}`
 }
+
+/** The URL has the id instead of the path, so that a renamed picture is not loaded again. */
+export const thumbnailAddress = ({ id, rev }: FileEntry, size: 'small' | 'large') => `/files/thumbnail?${naming(id)}&rev=${rev}&size=${size}`
 
 /** Returns the URL of a folder as a ZIP archive. */
 export const archiveAddress = (path: string) => `/files/download_zip?${naming(path)}`

@@ -1,6 +1,7 @@
-// API calls for folders that users share with each other.
+// API calls for folders and files that users share with each other.
 import { call } from './http'
-import { homeAt, placeOf } from './place'
+import { homeAt, placed, placeOf } from './place'
+import type { FileEntry } from './types'
 
 export type MemberRole = 'viewer' | 'editor'
 
@@ -15,6 +16,8 @@ export interface SharedFolder {
   owner: string
   role: MemberRole
   since: string
+  /** Set if a single file is shared. It is the only entry of its root. */
+  entry?: FileEntry
 }
 
 export const set = (path: string, user: string, role: MemberRole) => call<Member>('POST', '/members/set', { path, user, role })
@@ -25,9 +28,15 @@ export async function list(path: string): Promise<Member[]> {
   return (await call<{ members: Member[] }>('POST', '/members/list', { path })).members
 }
 
-/** Returns the folders that others share with this user. */
+export async function suggest(query: string, signal: AbortSignal): Promise<string[]> {
+  return (await call<{ users: string[] }>('POST', '/members/suggest', { query }, signal)).users
+}
+
+/** Returns what others share with this user, the newest first. */
 export async function shared(): Promise<SharedFolder[]> {
-  return (await call<{ folders: SharedFolder[] }>('POST', '/shared/list', {})).folders
+  const { folders, files } = await call<Record<'folders' | 'files', SharedFolder[]>>('POST', '/shared/list', {})
+  const all = [...folders, ...files.map((file) => ({ ...file, entry: placed(file.entry, file.root) }))]
+  return all.sort((a, b) => Date.parse(b.since) - Date.parse(a.since))
 }
 
 export const pathOf = ({ root }: SharedFolder): string => homeAt(root)

@@ -1,6 +1,6 @@
 // API calls for visitors with a share link, who need no account.
 import { call } from './http'
-import type { Entry, Role } from './types'
+import type { Entry, FileEntry, Role } from './types'
 
 export interface Shared {
   entry: Entry
@@ -20,6 +20,10 @@ export function contentAddress(token: string, path: string, inline: boolean): st
   if (inline) query.set('inline', 'true')
   return `${base(token)}/download?${query}`
 }
+
+export const thumbnailAddress = (token: string, { path, rev }: FileEntry, size: 'small' | 'large') =>
+  // The revision only makes the browser load a changed picture again.
+  `${base(token)}/thumbnail?${new URLSearchParams({ path, size })}#${rev}`
 
 /** Whether the file can be read without using up a limit of downloads. Links with a limit ignore ranges. */
 export const isUnlimited = (token: string, path: string): Promise<boolean> =>

@@ -41,6 +41,15 @@ export interface ListPage {
   has_more: boolean
 }
 
+/** The last change of an entry. */
+export interface Happening {
+  action: 'added' | 'changed' | 'restored' | 'renamed' | 'moved' | 'moved_out' | 'deleted'
+  time: string
+  entry: Entry | Removed
+  former_name: string | null
+  author: string | null
+}
+
 export interface Revision {
   rev: string
   size: number

@@ -2,7 +2,13 @@
 <script lang="ts">
   import { untrack, type Snippet } from 'svelte'
   import * as account from '../api/account'
-  import type { Account as AccountInfo } from '../api/types'
+  import type { Account as AccountInfo, Entry } from '../api/types'
+  import { remove } from '../folder/actions'
+  import { dragged } from '../folder/selection.svelte'
+  import { shared } from '../folder/shared.svelte'
+  import { stars } from '../folder/stars.svelte'
+  import { repeat } from './asked.svelte'
+  import { toasts } from './toasts.svelte'
   import { dialogs } from './dialogs.svelte'
   import Dialog from '../ui/Dialog.svelte'
   import Icon from '../ui/Icon.svelte'
@@ -17,17 +23,21 @@
   import { tray } from '../upload/tray.svelte'
 
   const LOOK_MS = 20_000
+  const SHARES_MS = 30_000
   const { user, admin, children }: { user: string; admin: boolean; children: Snippet } = $props()
   tray.leadTo(ownDrive(untrack(() => user)))
 
-  /** The first ones also fit in the bar of a phone. */
-  const FIRST = 4
-  const rooms: { page: string; address: string; word: Word; icon: IconName }[] = [
-    { page: 'drive', address: '/drive', word: 'nav_files', icon: 'folder' },
-    { page: 'buckets', address: '/buckets', word: 'nav_buckets', icon: 'bucket' },
-    { page: 'with-me', address: '/with-me', word: 'nav_with_me', icon: 'people' },
-    { page: 'trash', address: '/trash', word: 'nav_trash', icon: 'trash' },
+  /** Those with `isFirst` also fit in the bar of a phone. `take` handles entries that are dropped on one. */
+  type Room = { page: string; address: string; word: Word; icon: IconName; isFirst?: true; take?: (entries: Entry[]) => unknown }
+  const rooms: Room[] = [
+    { page: 'drive', address: '/drive', word: 'nav_files', icon: 'folder', isFirst: true },
+    { page: 'recent', address: '/recent', word: 'nav_recent', icon: 'clock' },
+    { page: 'starred', address: '/starred', word: 'nav_starred', icon: 'star' },
+    { page: 'photos', address: '/photos', word: 'nav_photos', icon: 'image', isFirst: true },
+    { page: 'with-me', address: '/with-me', word: 'nav_with_me', icon: 'people', isFirst: true },
     { page: 'shared', address: '/shared', word: 'nav_shared', icon: 'link' },
+    { page: 'trash', address: '/trash', word: 'nav_trash', icon: 'trash', isFirst: true, take: remove },
+    { page: 'buckets', address: '/buckets', word: 'nav_buckets', icon: 'bucket' },
     { page: 'devices', address: '/devices', word: 'nav_devices', icon: 'device' },
     { page: 'connect', address: '/connect', word: 'nav_connect', icon: 'plug' },
     { page: 'access', address: '/access', word: 'nav_access', icon: 'key' },
@@ -36,7 +46,8 @@
   let info = $state.raw<AccountInfo | null>(null)
   let accountOpen = $state(false)
   let moreOpen = $state(false)
-  let query = $state(router.route.page === 'search' ? router.route.query : '')
+  let query = $state(router.route.page === 'search' ? router.route.sought.query : '')
+  let target = $state('')
   let box = $state<HTMLInputElement>()
 
   const page = $derived(router.route.page === 'bucket' ? 'buckets' : router.route.page)
@@ -57,6 +68,18 @@
     return () => clearInterval(timer)
   })
 
+  $effect(() => repeat(SHARES_MS, () => shared.load().then(tellOfShares, () => {})))
+  shared.belongTo(untrack(() => user))
+  void stars.load().catch(() => {})
+
+  function tellOfShares() {
+    const untold = shared.takeUntold()
+    const [first] = untold
+    if (!first || page === 'with-me') return
+    const text = untold.length > 1 ? t('with_me_told', { count: untold.length }) : t('with_me_told_by', { owner: first.owner, name: first.name })
+    toasts.say(text, { text: t('with_me_show'), run: () => router.go('/with-me') })
+  }
+
   function onkeydown(event: KeyboardEvent) {
     const writing = event.target instanceof HTMLInputElement || event.target instanceof HTMLTextAreaElement
     if (writing || event.ctrlKey || event.metaKey || event.altKey || dialogs.open) return
@@ -68,14 +91,29 @@
 
   function submit(event: SubmitEvent) {
     event.preventDefault()
-    router.go(query.trim() ? searchAddress(query.trim()) : '/drive')
+    const { route } = router
+    const before = route.page === 'search' ? route.sought : { folder: route.page === 'drive' ? route.path : '' }
+    router.go(searchAddress({ ...before, query: query.trim() }))
   }
 </script>
 
 <svelte:window {onkeydown} />
 
-{#snippet link(room: (typeof rooms)[number])}
-  <a href={room.address} onclick={follow} aria-current={room.page === page ? 'page' : undefined}><Icon name={room.icon} /><span>{t(room.word)}</span></a>
+{#snippet link(room: Room)}
+  {@const take = dragged.entries.length > 0 ? room.take : undefined}
+  {@const news = room.page === 'with-me' ? shared.unseen.length : 0}
+  <a
+    href={room.address}
+    class={{ takes: take, target: take && target === room.page }}
+    onclick={follow}
+    ondragover={(event) => take && (event.preventDefault(), (target = room.page))}
+    ondragleave={() => (target = '')}
+    ondrop={(event) => take && (event.preventDefault(), (target = ''), take(dragged.entries))}
+    aria-current={room.page === page ? 'page' : undefined}
+  >
+    <Icon name={room.icon} /><span>{t(room.word)}</span>
+    {#if news > 0}<b><span aria-hidden="true">{news}</span><span class="only-read-aloud">{t('with_me_news', { count: news })}</span></b>{/if}
+  </a>
 {/snippet}
 
 <a class="skip" href="#content">{t('skip')}</a>
@@ -92,9 +130,9 @@
   </header>
   <nav aria-label={t('nav')}>
     <ul>
-      {#each rooms as room, index (room.page)}<li class={{ later: index >= FIRST }}>{@render link(room)}</li>{/each}
+      {#each rooms as room (room.page)}<li class={{ later: !room.isFirst, apart: room.page === 'buckets' }}>{@render link(room)}</li>{/each}
       <li class="narrow">
-        <button type="button" aria-haspopup="dialog" aria-current={rooms.findIndex((room) => room.page === page) >= FIRST ? 'page' : undefined} onclick={() => (moreOpen = true)}>
+        <button type="button" aria-haspopup="dialog" aria-current={rooms.some((room) => room.page === page && !room.isFirst) ? 'page' : undefined} onclick={() => (moreOpen = true)}>
           <Icon name="more" /><span>{t('nav_more')}</span>
         </button>
       </li>
@@ -109,7 +147,7 @@
 {#if moreOpen}
   <Dialog title={t('nav_more')} close={() => (moreOpen = false)}>
     <ul class="more">
-      {#each rooms.slice(FIRST) as room (room.page)}<li>{@render link(room)}</li>{/each}
+      {#each rooms.filter((room) => !room.isFirst) as room (room.page)}<li>{@render link(room)}</li>{/each}
     </ul>
   </Dialog>
 {/if}
@@ -191,6 +229,7 @@
   }
   li a,
   li button {
+    position: relative;
     display: flex;
     align-items: center;
     gap: var(--gap-3);
@@ -209,6 +248,37 @@
     font-weight: 600;
     color: var(--clay-strong);
     background: var(--clay-tint);
+  }
+  nav .apart {
+    margin-top: var(--gap-2);
+    padding-top: var(--gap-2);
+    border-top: 1px solid var(--line);
+  }
+  .takes {
+    outline: 1px dashed var(--line-strong);
+    outline-offset: -2px;
+  }
+  li .target {
+    background: var(--clay-tint);
+    outline: 2px solid var(--clay);
+  }
+  b {
+    position: absolute;
+    inset-block-start: 0;
+    inset-inline-start: 1.5rem;
+    min-width: 1.125rem;
+    padding: 0 var(--gap-1);
+    font-size: 0.6875rem;
+    line-height: 1.125rem;
+    text-align: center;
+    color: var(--on-clay);
+    background: var(--clay);
+    border-radius: 1rem;
+  }
+  @media (min-width: 48.01rem) {
+    li a {
+      min-height: var(--target-small);
+    }
   }
   .foot {
     padding: 0 var(--gap-3);
@@ -247,6 +317,9 @@
     nav ul {
       display: flex;
       justify-content: space-around;
+    }
+    nav b {
+      inset-inline-start: 55%;
     }
     nav .later {
       display: none;

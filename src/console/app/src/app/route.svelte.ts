@@ -1,14 +1,23 @@
 // Maps the URL to a page. Only the URL stores which page is open.
 export type ServerTab = 'users' | 'cluster' | 'requests'
 
+/** `folder` is where the search was begun, and `isWithin` limits it to that. The other fields may be empty, too. */
+export interface Sought {
+  query: string
+  kind: string
+  time: string
+  folder: string
+  isWithin: boolean
+}
+
 export type Route =
   | { page: 'drive'; path: string }
-  | { page: 'search'; query: string }
+  | { page: 'search'; sought: Sought }
   /** `folder` is the beginning of its keys: empty, or with a slash at the end. */
   | { page: 'bucket'; name: string; folder: string; settings: boolean }
   /** `bucket`: the one that a program will use. Empty for the user's drive. */
   | { page: 'connect'; bucket: string }
-  | { page: 'buckets' | 'trash' | 'with-me' | 'shared' | 'devices' }
+  | { page: 'buckets' | 'recent' | 'starred' | 'photos' | 'trash' | 'with-me' | 'shared' | 'devices' }
   | { page: 'server'; tab: ServerTab }
   /** `of`: the IAM user or group that is open. */
   | { page: 'access'; of?: { kind: 'User' | 'Group'; name: string } }
@@ -17,8 +26,11 @@ export type Route =
 export function routeOf(pathname: string, search: string): Route {
   const [, first = '', ...rest] = pathname.split('/').map(decoded)
   switch (first) {
-    case 'search':
-      return { page: 'search', query: new URLSearchParams(search).get('q') ?? '' }
+    case 'search': {
+      const query = new URLSearchParams(search)
+      const text = (name: string) => query.get(name) ?? ''
+      return { page: 'search', sought: { query: text('q'), kind: text('kind'), time: text('time'), folder: text('folder'), isWithin: query.has('within') } }
+    }
     case 'buckets': {
       const query = new URLSearchParams(search)
       const [name = ''] = rest
@@ -26,6 +38,9 @@ export function routeOf(pathname: string, search: string): Route {
     }
     case 'connect':
       return { page: 'connect', bucket: new URLSearchParams(search).get('bucket') ?? '' }
+    case 'recent':
+    case 'starred':
+    case 'photos':
     case 'trash':
     case 'with-me':
     case 'shared':
@@ -62,8 +77,9 @@ export const connectAddress = (bucket: string): string => `/connect?bucket=${enc
 
 export const accessAddress = (kind: 'User' | 'Group', name: string): string => `/access?${kind.toLowerCase()}=${encodeURIComponent(name)}`
 
-export function searchAddress(query: string): string {
-  return `/search?q=${encodeURIComponent(query)}`
+export function searchAddress({ query, kind, time, folder, isWithin }: Partial<Sought>): string {
+  const fields = Object.entries({ q: query, kind, time, folder, within: isWithin ? '1' : '' })
+  return `/search?${new URLSearchParams(fields.flatMap(([name, value]) => (value ? [[name, value]] : [])))}`
 }
 
 function decoded(part: string): string {

@@ -3,34 +3,31 @@
   import type { Entry } from '../api/types'
   import Icon from '../ui/Icon.svelte'
   import { bytes, harmless, shortDate, t } from '../words/words'
-  import { iconOf } from './kind'
+  import { iconOf, kindOf } from './kind'
   import { modifiedOf, sizeOf } from './order'
+  import Picture from './Picture.svelte'
+  import { stars } from './stars.svelte'
 
   interface Props {
     entry: Entry
     chosen: boolean
     place?: string
-    /** The URL of a picture that is shown instead of the icon. */
-    picture?: string
+    /** URLs of a picture that is shown instead of the icon. */
+    pictures?: string[]
     name: (event: MouseEvent) => void
     tick: (event: MouseEvent) => void
   }
-  const { entry, chosen, place, picture, name, tick }: Props = $props()
+  const { entry, chosen, place, pictures = [], name, tick }: Props = $props()
   const modified = $derived(modifiedOf(entry))
   const size = $derived(sizeOf(entry))
-  /** A picture that the browser cannot show, like HEIC or TIFF. */
-  let broken = $state<string>()
 </script>
 
 <div role="gridcell" class="name">
-  {#if picture && picture !== broken}
-    <img src={picture} alt="" draggable="false" onerror={() => (broken = picture)} />
-  {:else}
-    <span class={['icon', entry.type]}><Icon name={iconOf(entry)} /></span>
-  {/if}
+  <span class={['icon', entry.type, entry.type === 'file' && kindOf(entry)]}><Picture addresses={pictures}><Icon name={iconOf(entry)} /></Picture></span>
   <button type="button" tabindex="-1" class="label" onclick={name}>
     {harmless(entry.name)}{#if place}<small>{harmless(place)}</small>{/if}
   </button>
+  {#if stars.ids.has(entry.id)}<span class="star" role="img" aria-label={t('star_mark')}><Icon name="star" size={16} /></span>{/if}
   <button type="button" tabindex="-1" class="tick" aria-label={t('select', { name: entry.name })} onclick={tick}>
     {#if chosen}<Icon name="check" size={14} />{/if}
   </button>
@@ -46,8 +43,31 @@
     min-width: 0;
   }
   .icon {
-    display: flex;
+    position: relative;
+    display: grid;
+    flex: none;
+    place-items: center;
+    width: 2rem;
+    height: 2rem;
     color: var(--ink-soft);
+  }
+  .icon :global(img) {
+    position: absolute;
+    width: 100%;
+    height: 100%;
+    object-fit: cover;
+    border: 1px solid var(--line);
+    border-radius: 0.3rem;
+  }
+  .pdf :global(img) {
+    object-position: top;
+  }
+  .star {
+    display: flex;
+    color: var(--warn);
+  }
+  .star :global(path) {
+    fill: currentColor;
   }
   .icon.folder {
     color: var(--clay);
@@ -122,19 +142,34 @@
     height: 100%;
     gap: 0;
   }
-  :global(.tile) .icon,
-  :global(.tile) img {
+  :global(.tile) .icon {
     flex: 1;
-    place-items: center;
     width: 100%;
     min-height: 0;
-  }
-  :global(.tile) img {
-    object-fit: cover;
+    background: var(--surface-sunken);
     border-radius: var(--radius);
   }
-  :global(.tile) .icon {
-    display: grid;
+  :global(.tile) .icon :global(img) {
+    border-radius: var(--radius);
+  }
+  :global(.tile) .video:has(:global(img:not([hidden])))::after {
+    position: absolute;
+    width: 2rem;
+    height: 2.25rem;
+    background: rgb(255 255 255 / 0.9);
+    clip-path: polygon(10% 0, 100% 50%, 10% 100%);
+    content: '';
+  }
+  :global(.tile) .star {
+    position: absolute;
+    inset-block-start: var(--gap-1);
+    inset-inline-end: var(--gap-1);
+    padding: var(--gap-1);
+    background: var(--surface);
+    border-radius: 50%;
+  }
+  :global(.tile) small {
+    display: none;
   }
   :global(.tile) .icon :global(svg) {
     width: 3.5rem;

@@ -29,11 +29,11 @@
     placeOf?: (entry: Entry) => string
     /** Called near the end of the entries, if there are more. */
     more?: () => void
-    /** If set, entries are shown as tiles with these pictures. */
-    pictureOf?: (entry: Entry) => string | undefined
+    tiles?: boolean
+    picturesOf?: (entry: Entry) => string[]
     empty: Snippet
   }
-  const { entries, selection, order, sort, open, key, items, dropInto, receive, placeOf, more, pictureOf, empty }: Props = $props()
+  const { entries, selection, order, sort, open, key, items, dropInto, receive, placeOf, more, tiles = false, picturesOf, empty }: Props = $props()
 
   const LIST: Layout = { columns: 1, height: 48 }
   const TILE_WIDTH = 150
@@ -53,7 +53,7 @@
   let holding: ReturnType<typeof setTimeout> | undefined
   let held = false
 
-  const layout = $derived(pictureOf ? { columns: Math.max(1, Math.floor(width / TILE_WIDTH)), height: TILE_HEIGHT } : LIST)
+  const layout = $derived(tiles ? { columns: Math.max(1, Math.floor(width / TILE_WIDTH)), height: TILE_HEIGHT } : LIST)
   const shown = $derived(visible(scrollTop, height, layout, entries.length))
   const rows = $derived(entries.slice(shown.from, shown.to))
   // `aria-activedescendant` must name an existing row. If the active row is not rendered, the next key scrolls to it.
@@ -110,8 +110,8 @@
     const step = {
       ArrowDown: layout.columns,
       ArrowUp: -layout.columns,
-      ArrowRight: pictureOf && 1,
-      ArrowLeft: pictureOf && -1,
+      ArrowRight: tiles ? 1 : undefined,
+      ArrowLeft: tiles ? -1 : undefined,
       PageDown: page,
       PageUp: -page,
       Home: -Infinity,
@@ -238,7 +238,7 @@
           <!-- svelte-ignore a11y_click_events_have_key_events, a11y_interactive_supports_focus -->
           <div
             id="{grid}-{index}"
-            class={['row', { tile: pictureOf, chosen, active: index === selection.active, cut: cut.has(entry.id), target: target === entry.id }]}
+            class={['row', { tile: tiles, chosen, active: index === selection.active, cut: cut.has(entry.id), target: target === entry.id }]}
             role="row"
             aria-rowindex={index + 2}
             aria-selected={chosen}
@@ -262,7 +262,7 @@
               {entry}
               {chosen}
               place={placeOf?.(entry)}
-              picture={pictureOf?.(entry)}
+              pictures={picturesOf?.(entry)}
               name={(event) => chooseName(event, entry, index)}
               tick={(event) => (event.stopPropagation(), selection.toggle(entries, index))}
             />

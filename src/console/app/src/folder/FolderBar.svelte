@@ -6,8 +6,8 @@
   import EntryMenu, { type Item } from './EntryMenu.svelte'
 
   /** `chosen`: the number of selected entries, to which the items apply. While they are dragged, the path is a target. */
-  type Props = { chosen: number; items: Item[]; steps: Step[]; isDragging?: boolean; children: Snippet }
-  const { chosen, items, steps, isDragging = false, children }: Props = $props()
+  type Props = { chosen: number; items: Item[]; steps: Step[]; isDragging?: boolean; tools?: Snippet; children: Snippet }
+  const { chosen, items, steps, isDragging = false, tools, children }: Props = $props()
 </script>
 
 <div class="bar">
@@ -17,7 +17,7 @@
     <p>{t('selected', { count: chosen })}</p>
     <EntryMenu {items} />
   {:else}
-    <Breadcrumbs {steps} />
+    <div class="path"><Breadcrumbs {steps} />{@render tools?.()}</div>
     <div class="buttons">{@render children()}</div>
   {/if}
 </div>
@@ -34,6 +34,14 @@
   p {
     font-weight: 600;
   }
+  .path {
+    display: flex;
+    flex: 1 1 auto;
+    align-items: center;
+  }
+  .path :global(nav) {
+    flex: 1;
+  }
   .buttons {
     display: flex;
     flex-wrap: wrap;
@@ -47,7 +55,18 @@
   }
   @media (max-width: 40rem) {
     .bar {
+      row-gap: 0;
       padding-bottom: var(--gap-2);
+    }
+    p {
+      line-height: var(--target);
+    }
+    .path,
+    .buttons {
+      flex: 1 1 100%;
+    }
+    .buttons :global(.main) {
+      flex: 1;
     }
     .buttons :global(button) {
       padding: 0 var(--gap-3);

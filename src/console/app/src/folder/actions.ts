@@ -1,16 +1,19 @@
 // Actions on entries. Each shows its result or its error and, if possible, offers to undo it.
 import { dialogs } from '../app/dialogs.svelte'
 import { lookAgain } from '../app/live'
+import { driveAddress, router } from '../app/route.svelte'
 import { toasts } from '../app/toasts.svelte'
 import * as files from '../api/files'
 import { isShared } from '../api/members'
 import type { Entry, FileEntry } from '../api/types'
 import { t } from '../words/words'
+import { download } from './archives'
 import type { Item } from './EntryMenu.svelte'
 import { folder } from './folder.svelte'
 import { isEditable } from './kind'
 import { child, isWithin, parentOf } from './path'
 import { shared } from './shared.svelte'
+import { stars } from './stars.svelte'
 
 /** Runs an action, shows its error, and refreshes the lists. */
 export async function attempt<T>(action: () => Promise<T>): Promise<T | undefined> {
@@ -61,6 +64,27 @@ export const remove = (entries: Entry[]) =>
     toasts.say(t('deleted', { count: trashed.length }), { text: t('undo'), run })
   })
 
+/** Stars the entries, or takes their stars away if all have one. Entries of others cannot have any. */
+export const toggleStars = (entries: Entry[]) =>
+  attempt(() => stars.set(entries.filter(({ path }) => !isShared(path)), !stars.areOnAll(entries)))
+
+export function open(entry: Entry, among: Entry[]): void {
+  if (entry.type === 'folder') router.go(driveAddress(entry.path))
+  else dialogs.open = { is: 'preview', entry, among }
+}
+
+/** Handles the keys that apply to entries wherever they are listed. Returns whether it was one of them. */
+export function pressed(event: KeyboardEvent, entries: Entry[]): boolean {
+  const [first] = entries
+  if (!first || event.ctrlKey || event.metaKey || event.altKey) return false
+  if (event.key === 'F2') dialogs.open = { is: 'rename', entry: first }
+  else if (event.key === 'Delete') void remove(entries)
+  else if (event.key === 's') void toggleStars(entries)
+  else return false
+  event.preventDefault()
+  return true
+}
+
 /** Returns how to open the editor for a file of a drive, if the user can edit it. */
 export const editorOf = (entry: FileEntry) =>
   isEditable(entry) && !shared.isForLooking(entry.path) ? () => void (dialogs.open = { is: 'edit', entry }) : undefined
@@ -70,31 +94,26 @@ export function menuOf(entries: Entry[], among: Entry[]): Item[] {
   const [first] = entries
   const one = entries.length === 1 ? first : undefined
   const file = one?.type === 'file' ? one : undefined
-  const isOpen = !shared.isForLooking(first?.path ?? '')
+  const isOpen = !entries.some(({ path }) => shared.isForLooking(path))
+  const isInFolder = among === folder.entries
+  const isAll = isInFolder && !folder.loading && entries.length === among.length
   const edit = file && editorOf(file)
   const all: (Item | false | undefined)[] = [
     file && { word: 'preview', icon: 'eye', run: () => (dialogs.open = { is: 'preview', entry: file, among }) },
     edit && { word: 'edit', icon: 'text', run: edit, isExtra: true },
-    { word: 'download', icon: 'download', run: () => download(entries) },
+    { word: 'download', icon: 'download', run: () => download(entries, { file: files.contentAddress, archive: files.archiveAddress }, isAll) },
+    one && !isInFolder && { word: 'show_folder', icon: 'folder', run: () => router.go(driveAddress(parentOf(one.path))), isExtra: true },
     one && !isShared(one.path) && { word: 'share', icon: 'link', run: () => (dialogs.open = { is: 'share', entry: one }) },
+    !entries.some(({ path }) => isShared(path)) && { word: stars.areOnAll(entries) ? 'star_remove' : 'star_add', icon: 'star', run: () => void toggleStars(entries), isPlain: true },
     isOpen && one && { word: 'rename', icon: 'pen', run: () => (dialogs.open = { is: 'rename', entry: one }) },
     isOpen && { word: 'move', icon: 'move', run: () => (dialogs.open = { is: 'move', entries }) },
     isOpen && { word: 'copy', icon: 'copy', run: () => (dialogs.open = { is: 'copy', entries }) },
     isOpen && file && { word: 'versions', icon: 'history', run: () => (dialogs.open = { is: 'versions', entry: file, among }) },
+    isOpen && one?.type === 'folder' && { word: 'activity', icon: 'pulse', run: () => (dialogs.open = { is: 'activity', folder: one.path }), isExtra: true },
     one?.type === 'folder' && !isShared(one.path) && { word: 'rewind', icon: 'history', run: () => (dialogs.open = { is: 'rewind', folder: one.path }) },
     isOpen && { word: 'delete', icon: 'trash', run: () => void remove(entries), danger: true },
   ]
   return all.filter((item) => !!item)
-}
-
-/** Downloads entries, folders as ZIP archives. */
-export function download(entries: Entry[]): void {
-  for (const { type, path, name } of entries) {
-    const link = document.createElement('a')
-    link.href = type === 'file' ? files.contentAddress(path) : files.archiveAddress(path)
-    link.download = type === 'file' ? name : `${name}.zip`
-    link.click()
-  }
 }
 
 interface Move {

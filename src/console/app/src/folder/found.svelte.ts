@@ -1,6 +1,31 @@
-// The results of a search by name, kept in sync with the server.
+// Entries from all over a drive, like the results of a search, kept in sync with the server.
 import * as files from '../api/files'
 import type { Entry } from '../api/types'
+import { listen } from '../app/live'
+
+export interface Findings {
+  entries: Entry[]
+  /** Whether there are more than these. */
+  more?: boolean
+  /** Why some may be missing. */
+  error?: unknown
+}
+
+/** Requests for one search in one drive. Each reads up to 100,000 names. */
+const REQUESTS_MAX = 50
+const PAGE_ENTRIES = 2000
+
+export async function searched(folder: string, conditions: files.Conditions, limit: number, signal: AbortSignal): Promise<Findings> {
+  const entries: Entry[] = []
+  let cursor: string | null = null
+  for (let requests = 0; requests < REQUESTS_MAX && entries.length < limit; requests++) {
+    const page = await files.search(folder, conditions, { limit: Math.min(PAGE_ENTRIES, limit - entries.length), cursor }, signal)
+    entries.push(...page.entries)
+    cursor = page.cursor
+    if (!cursor) break
+  }
+  return { entries, more: cursor !== null }
+}
 
 /**
  * Pause between two searches. It grows while changes keep coming, because each search makes the server read every name
@@ -20,7 +45,17 @@ export class Found {
   #stale = false
   #asking = false
 
-  constructor(readonly query: string) {}
+  constructor(readonly question: (signal: AbortSignal) => Promise<Findings>) {}
+
+  /** Asks now, and after changes of the user's own drive. Returns how to stop for good. */
+  follow(): () => void {
+    void this.refresh()
+    const stop = listen(() => files.latestCursor(''), () => void this.refresh())
+    return () => {
+      stop()
+      this.#left.abort()
+    }
+  }
 
   /** Searches again. Calls during a search, or shortly after it, cause one more search. */
   async refresh(): Promise<void> {
@@ -35,17 +70,13 @@ export class Found {
     this.#asking = false
   }
 
-  close(): void {
-    this.#left.abort()
-  }
-
   async #ask(): Promise<void> {
     const { signal } = this.#left
     try {
-      const answer = await files.search(this.query, signal)
+      const answer = await this.question(signal)
       this.entries = answer.entries
-      this.more = answer.has_more
-      this.error = null
+      this.more = answer.more ?? false
+      this.error = answer.error ?? null
     } catch (error) {
       if (!signal.aborted) this.error = error
     }

@@ -47,3 +47,10 @@ export class Selection {
     this.#anchor = index
   }
 }
+
+class Dragged {
+  /** The entries of a drive that are being dragged, for targets outside their page. */
+  entries = $state.raw<Entry[]>([])
+}
+
+export const dragged = new Dragged()

@@ -1,12 +1,34 @@
-// The folders that others share with this user, and their names.
+// The folders and files that others share with this user: their names, and which of them are new on this device.
 import * as members from '../api/members'
 import { homeOf } from '../api/place'
 import { t } from '../words/words'
-import { nameOf } from './path'
+import { nameOf, parentOf } from './path'
 
 class Shared {
   /** `null` until they are loaded. */
   folders = $state.raw<members.SharedFolder[] | null>(null)
+  /** The time of the newest share that the user has seen in the list. It is the server's, whatever this clock says. */
+  #seen = $state(0)
+  #told = 0
+  #key = ''
+  unseen = $derived((this.folders ?? []).filter(({ since }) => Date.parse(since) > this.#seen))
+
+  belongTo(user: string): void {
+    this.#key = `onggi.seen.${user}`
+    this.#seen = Number(localStorage.getItem(this.#key))
+  }
+
+  markSeen(): void {
+    this.#seen = Math.max(this.#seen, this.#newest())
+    localStorage.setItem(this.#key, String(this.#seen))
+  }
+
+  /** Returns each unseen share once in a visit. */
+  takeUntold(): members.SharedFolder[] {
+    const untold = this.unseen.filter(({ since }) => Date.parse(since) > this.#told)
+    this.#told = Math.max(this.#told, this.#newest())
+    return untold
+  }
 
   async load(): Promise<void> {
     this.folders = await members.shared()
@@ -19,9 +41,25 @@ class Shared {
     return this.#at(path)?.name ?? t('nav_with_me')
   }
 
+  /** Returns the folder of an entry, as it is shown beside its name. */
+  place(path: string): string {
+    const [home, parent] = [homeOf(path), parentOf(path)]
+    return home ? this.title(home) + parent.slice(home.length) : parent || t('files_home')
+  }
+
+  /** Whether this is a file that is shared without its folder. */
+  isSingle(path: string): boolean {
+    return this.#at(path)?.entry !== undefined
+  }
+
   /** Whether the user may only read there. */
   isForLooking(path: string): boolean {
     return this.#at(path)?.role === 'viewer'
+  }
+
+  #newest(): number {
+    const [first] = this.folders ?? []
+    return first ? Date.parse(first.since) : 0
   }
 
   #at(path: string): members.SharedFolder | undefined {

@@ -14,9 +14,11 @@
   import { folder } from '../folder/folder.svelte'
   import FolderBar from '../folder/FolderBar.svelte'
   import { chain, parentOf } from '../folder/path'
-  import { Selection } from '../folder/selection.svelte'
+  import { picturesOf } from '../folder/pictures'
+  import { dragged, Selection } from '../folder/selection.svelte'
   import { shared } from '../folder/shared.svelte'
-  import { pictureOf, view } from '../folder/view.svelte'
+  import { view } from '../folder/view.svelte'
+  import ViewSwitch from '../folder/ViewSwitch.svelte'
   import Button from '../ui/Button.svelte'
   import Icon from '../ui/Icon.svelte'
   import IconButton from '../ui/IconButton.svelte'
@@ -62,17 +64,15 @@
     if (tray.active === 0) void folder.refresh()
   })
 
-  function open(entry: Entry) {
-    if (entry.type === 'folder') router.go(driveAddress(entry.path))
-    else dialogs.open = { is: 'preview', entry, among: folder.entries }
-  }
+  $effect(() => {
+    dragged.entries = selection.isDragged && !shared.isForLooking(path) ? chosen : []
+    return () => (dragged.entries = [])
+  })
 
   function key(event: KeyboardEvent, entries: Entry[]) {
-    const [first] = entries
     const control = event.ctrlKey || event.metaKey
-    if (event.key === 'F2' && first) dialogs.open = { is: 'rename', entry: first }
-    else if (event.key === 'Delete' && first) void actions.remove(entries)
-    else if (event.key === 'Backspace' && path) router.go(driveAddress(parentOf(path)))
+    if (actions.pressed(event, entries)) return
+    if (event.key === 'Backspace' && path) router.go(driveAddress(parentOf(path)))
     else if (control && event.key === 'x') hold(entries, true)
     else if (control && event.key === 'c') hold(entries, false)
     else if (event.key === 'u' && !control) fileInput?.click()
@@ -103,13 +103,16 @@
 
 <h1 class="only-read-aloud">{name}</h1>
 <FolderBar chosen={chosen.length} {steps} items={actions.menuOf(chosen, folder.entries)} isDragging={selection.isDragged}>
-  <IconButton icon={view.tiles ? 'menu' : 'tiles'} label={t(view.tiles ? 'view_list' : 'view_tiles')} onclick={view.toggle} />
+  {#snippet tools()}
+    <ViewSwitch />
+    {#if !shared.isForLooking(path)}<IconButton icon="pulse" label={t('activity')} onclick={() => (dialogs.open = { is: 'activity', folder: path })} />{/if}
+  {/snippet}
   {#if !home}
-    <Button onclick={() => (dialogs.open = { is: 'rewind', folder: path })}><Icon name="history" size={18} />{t('rewind')}</Button>
+    <Button title={t('rewind')} onclick={() => (dialogs.open = { is: 'rewind', folder: path })}><Icon name="history" size={18} /><span class="word">{t('rewind')}</span></Button>
   {/if}
   {#if !shared.isForLooking(path)}
-    <Button onclick={() => (dialogs.open = { is: 'new folder', folder: path })}><Icon name="plus" size={18} />{t('new_folder')}</Button>
-    <Button onclick={() => folderInput?.click()}><Icon name="folder" size={18} />{t('upload_folder')}</Button>
+    <Button onclick={() => (dialogs.open = { is: 'new folder', folder: path })}><Icon name="plus" size={18} /><span class="word">{t('new_folder')}</span></Button>
+    <Button onclick={() => folderInput?.click()}><Icon name="folderUp" size={18} /><span class="word">{t('upload_folder')}</span></Button>
     <Button weight="main" onclick={() => fileInput?.click()}><Icon name="upload" size={18} />{t('upload_files')}</Button>
   {/if}
 </FolderBar>
@@ -126,12 +129,13 @@
   {selection}
   order={folder.order}
   sort={(order) => folder.sort(order)}
-  {open}
+  open={(entry) => actions.open(entry, folder.entries)}
   {key}
   items={actions.menuOf(chosen, folder.entries)}
   dropInto={(entry, entries) => void actions.move(entries, entry.path)}
   receive={(entry, data) => receive(entry.path, data)}
-  pictureOf={view.tiles ? pictureOf : undefined}
+  tiles={view.tiles}
+  {picturesOf}
 >
   {#snippet empty()}
     {#if folder.loading}<p>{t('loading')}</p>{:else if !folder.error}

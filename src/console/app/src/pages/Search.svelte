@@ -1,50 +1,78 @@
-<!-- The results of a search by name. -->
+<!-- The results of a search by name, kind and date, in the user's drive and in the folders that others share. -->
 <script lang="ts">
-  import * as files from '../api/files'
-  import type { Entry } from '../api/types'
-  import { dialogs } from '../app/dialogs.svelte'
-  import { listen } from '../app/live'
-  import { driveAddress, router } from '../app/route.svelte'
-  import { menuOf } from '../folder/actions'
-  import EntryGrid from '../folder/EntryGrid.svelte'
-  import EntryMenu from '../folder/EntryMenu.svelte'
-  import { Found } from '../folder/found.svelte'
-  import { parentOf } from '../folder/path'
-  import { Selection } from '../folder/selection.svelte'
-  import Page from '../ui/Page.svelte'
-  import { inWords } from '../words/errors'
-  import { t } from '../words/words'
+  import type { Conditions, SearchKind } from '../api/files'
+  import { pathOf } from '../api/members'
+  import { router, searchAddress, type Sought } from '../app/route.svelte'
+  import { Found, searched, type Findings } from '../folder/found.svelte'
+  import Results from '../folder/Results.svelte'
+  import { shared } from '../folder/shared.svelte'
+  import Choice from '../ui/Choice.svelte'
+  import { harmless, t } from '../words/words'
 
-  const { query }: { query: string } = $props()
-  const selection = new Selection()
-  const found = $derived(new Found(query))
-  const entries = $derived(found.entries)
-  const chosen = $derived(selection.entries(entries))
-
-  $effect(() => {
-    const asked = found
-    void asked.refresh()
-    const stop = listen(() => files.latestCursor(''), () => void asked.refresh())
-    return () => {
-      stop()
-      asked.close()
-    }
+  const { sought }: { sought: Sought } = $props()
+  const RESULTS_MAX = 500
+  const kinds: SearchKind[] = ['folder', 'document', 'pdf', 'image', 'video', 'audio']
+  const now = new Date()
+  const daysAgo = (days: number) => new Date(now.getFullYear(), now.getMonth(), now.getDate() - days).toISOString()
+  const yearsAgo = (years: number) => new Date(now.getFullYear() - years, 0).toISOString()
+  const times = [
+    ['today', { modified_from: daysAgo(0) }],
+    ['week', { modified_from: daysAgo(7) }],
+    ['month', { modified_from: daysAgo(30) }],
+    ['year', { modified_from: yearsAgo(0) }],
+    ['last_year', { modified_from: yearsAgo(1), modified_before: yearsAgo(0) }],
+    ['older', { modified_before: yearsAgo(1) }],
+  ] as const
+  const found = $derived.by(() => {
+    const asked = sought
+    return new Found((signal) => find(asked, signal))
   })
+  const narrow = (change: Partial<Sought>) => router.go(searchAddress({ ...sought, ...change }), { replace: true })
+  const isEmpty = ({ query, kind, time }: Sought) => !query && !kind && !time
 
-  function open(entry: Entry) {
-    if (entry.type === 'folder') router.go(driveAddress(entry.path))
-    else dialogs.open = { is: 'preview', entry, among: entries }
+  async function find(asked: Sought, signal: AbortSignal): Promise<Findings> {
+    if (isEmpty(asked)) return { entries: [] }
+    const conditions: Conditions = { query: asked.query, kinds: kinds.filter((kind) => kind === asked.kind), ...times.find(([name]) => name === asked.time)?.[1] }
+    if (asked.isWithin) return searched(asked.folder, conditions, RESULTS_MAX, signal)
+    const all = await searched('', conditions, RESULTS_MAX, signal)
+    const failed = (error: unknown) => void (all.error = error)
+    await shared.load().catch(failed)
+    for (const folder of (shared.folders ?? []).filter(({ entry }) => !entry)) {
+      const some = await searched(pathOf(folder), conditions, RESULTS_MAX - all.entries.length || 1, signal).catch(failed)
+      all.entries.push(...(some?.entries ?? []))
+      all.more ||= some?.more || all.entries.length > RESULTS_MAX
+      if (all.more) break
+    }
+    return { ...all, entries: all.entries.slice(0, RESULTS_MAX) }
   }
 </script>
 
-<Page title={t('search_results', { query })}>
-  {#snippet actions()}
-    {#if chosen.length > 0}<EntryMenu items={menuOf(chosen, entries)} />{/if}
-  {/snippet}
-  <EntryGrid {entries} {selection} {open} items={menuOf(chosen, entries)} placeOf={(entry) => parentOf(entry.path) || t('files_home')}>
-    {#snippet empty()}
-      <p role="status">{found.error ? inWords(found.error) : found.loading ? t('loading') : t('search_none', { query })}</p>
-    {/snippet}
-  </EntryGrid>
-  {#if found.more}<p role="status">{t('search_more', { count: entries.length })}</p>{/if}
-</Page>
+<Results
+  title={sought.query ? t('search_results', { query: sought.query }) : t('search')}
+  {found}
+  none={{ icon: 'search', text: isEmpty(sought) ? t('search_hint') : sought.query ? t('search_none', { query: sought.query }) : t('search_nothing') }}
+>
+  <div class="filters">
+    <Choice label={t('search_kind')} options={[['', t('search_any')], ...kinds.map((kind) => [kind, t(`search_${kind}`)] as const)]} bind:value={() => sought.kind, (kind) => narrow({ kind })} />
+    <Choice label={t('column_modified')} options={[['', t('search_any')], ...times.map(([time]) => [time, t(`search_${time}`)] as const)]} bind:value={() => sought.time, (time) => narrow({ time })} />
+    {#if sought.folder}
+      <Choice
+        label={t('search_place')}
+        options={[[0, t('search_everywhere')], [1, harmless(shared.title(sought.folder))]]}
+        bind:value={() => Number(sought.isWithin), (within) => narrow({ isWithin: within === 1 })}
+      />
+    {/if}
+  </div>
+</Results>
+
+<style>
+  .filters {
+    display: grid;
+    grid-auto-columns: minmax(0, 11rem);
+    grid-auto-flow: column;
+    gap: var(--gap-2);
+  }
+  .filters :global(select) {
+    min-width: 0;
+  }
+</style>

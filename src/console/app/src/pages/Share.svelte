@@ -4,16 +4,19 @@
   import { ApiError } from '../api/http'
   import * as share from '../api/share'
   import type { Entry, FileEntry } from '../api/types'
+  import { download } from '../folder/archives'
   import EntryGrid from '../folder/EntryGrid.svelte'
-  import { kindOf } from '../folder/kind'
-  import { sorted } from '../folder/order'
+  import { iconOf, kindOf } from '../folder/kind'
+  import { sorted, type Order } from '../folder/order'
   import { chain, nameOf } from '../folder/path'
+  import Picture from '../folder/Picture.svelte'
+  import { thumbnails, type ThumbnailOf } from '../folder/pictures'
   import { Selection } from '../folder/selection.svelte'
-  import Media from '../panels/Media.svelte'
   import Preview from '../panels/Preview.svelte'
   import Button from '../ui/Button.svelte'
   import Field from '../ui/Field.svelte'
   import Icon from '../ui/Icon.svelte'
+  import IconButton from '../ui/IconButton.svelte'
   import Jar from '../ui/Jar.svelte'
   import Toasts from '../ui/Toasts.svelte'
   import { byLink } from '../upload/door'
@@ -35,8 +38,22 @@
   let preview = $state.raw<FileEntry | null>(null)
   let input = $state<HTMLInputElement>()
   const selection = new Selection()
-  const entries = $derived(shown.is === 'open' ? sorted(shown.shared.entries, { by: 'name', down: false }) : [])
+  let order = $state.raw<Order>({ by: 'name', down: false })
+  const entries = $derived(shown.is === 'open' ? sorted(shown.shared.entries, order) : [])
   const addressOf = (at: string, inline: boolean) => share.contentAddress(token, at, inline)
+  const thumbnailOf: ThumbnailOf = (file, size) => share.thumbnailAddress(token, file, size)
+  const chosen = $derived(selection.entries(entries))
+  let wantsTiles = $state<boolean>()
+  // A folder that has mostly pictures begins as tiles.
+  const tiles = $derived(wantsTiles ?? 2 * entries.filter((entry) => entry.type === 'file' && kindOf(entry) === 'image').length > entries.length)
+  const downloadChosen = () => download(chosen, { file: (at) => addressOf(at, false), archive: (at) => share.archiveAddress(token, at) }, chosen.length === entries.length)
+
+  /** The original counts as a download, so it only stands in for the thumbnail of a link without a limit. */
+  async function picturesOfShared(file: FileEntry): Promise<string[]> {
+    const isFree = kindOf(file) === 'image' && (await share.isUnlimited(token, file.path))
+    const all = [...thumbnails(file, thumbnailOf, 'large'), ...(isFree ? [addressOf(file.path, true)] : [])]
+    return file.mime_type === 'image/gif' ? all.reverse() : all
+  }
 
   tray.leadTo(byLink(untrack(() => token)))
   void load('')
@@ -107,7 +124,12 @@
       <div class="bar">
         <h1>{harmless(entry.name || nameOf(path))}</h1>
         {#if role !== 'drop' && entry.type === 'folder'}
-          <a href={share.archiveAddress(token, path)} download><Icon name="download" size={18} />{t('download_folder')}</a>
+          <IconButton icon={tiles ? 'menu' : 'tiles'} label={t(tiles ? 'view_list' : 'view_tiles')} onclick={() => (wantsTiles = !tiles)} />
+          {#if chosen.length > 0}
+            <Button onclick={downloadChosen}><Icon name="download" size={18} />{t('download_chosen', { count: chosen.length })}</Button>
+          {:else}
+            <a href={share.archiveAddress(token, path)} download><Icon name="download" size={18} />{t('download_folder')}</a>
+          {/if}
         {/if}
         {#if role !== 'view' && entry.type === 'folder'}
           <Button weight="main" onclick={() => input?.click()}><Icon name="upload" size={18} />{t('upload_files')}</Button>
@@ -116,15 +138,13 @@
         {/if}
       </div>
       {#if entry.type === 'file'}
-        {#if kindOf(entry) === 'image'}
-          {#await share.isUnlimited(token, entry.path) then isFree}
-            {#if isFree}<div class="picture"><Media kind="image" address={addressOf(entry.path, true)} name={entry.name} /></div>{/if}
-          {/await}
-        {/if}
-        <div class="card">
+        <div class="file">
           <p>{bytes(entry.size)}</p>
           <Button onclick={() => (preview = entry)}><Icon name="eye" size={18} />{t('preview')}</Button>
-          <a href={addressOf(entry.path, false)} download={entry.name}><Icon name="download" size={18} />{t('download')}</a>
+          <a class="main" href={addressOf(entry.path, false)} download={entry.name}><Icon name="download" size={18} />{t('download')}</a>
+        </div>
+        <div class="picture">
+          {#await picturesOfShared(entry) then addresses}<Picture {addresses} alt={harmless(entry.name)}><Icon name={iconOf(entry)} size={72} /></Picture>{/await}
         </div>
       {:else if role === 'drop'}
         <p>{t('public_drop')}</p>
@@ -136,14 +156,23 @@
             {/each}
           </nav>
         {/if}
-        <EntryGrid {entries} {selection} {open} receive={role === 'view' ? undefined : (entry, data) => receive(entry.path, data)}>
+        <EntryGrid
+          {entries}
+          {selection}
+          {order}
+          sort={(wanted) => (order = wanted)}
+          {open}
+          {tiles}
+          picturesOf={(entry) => thumbnails(entry, thumbnailOf)}
+          receive={role === 'view' ? undefined : (entry, data) => receive(entry.path, data)}
+        >
           {#snippet empty()}<p>{t('folder_empty')}</p>{/snippet}
         </EntryGrid>
       {/if}
     {/if}
   </main>
 </div>
-{#if preview}<Preview entry={preview} among={entries} {addressOf} close={() => (preview = null)} />{/if}
+{#if preview}<Preview entry={preview} among={entries} {addressOf} {thumbnailOf} close={() => (preview = null)} />{/if}
 <Tray />
 <Toasts />
 
@@ -178,16 +207,35 @@
     gap: var(--gap-2);
   }
   h1 {
+    flex: 1 1 7rem;
     font-size: var(--text-title);
     overflow-wrap: anywhere;
   }
-  .picture {
+  .file {
     display: flex;
     align-items: center;
-    justify-content: center;
+    gap: var(--gap-2);
   }
-  .picture + .card {
-    margin-top: 0;
+  .file p {
+    flex: 1;
+    color: var(--ink-soft);
+  }
+  .picture {
+    position: relative;
+    display: grid;
+    flex: 1;
+    place-items: center;
+    min-height: 10rem;
+    color: var(--ink-soft);
+    background: var(--surface-sunken);
+    border-radius: var(--radius-large);
+  }
+  .picture :global(img) {
+    position: absolute;
+    width: 100%;
+    height: 100%;
+    padding: var(--gap-3);
+    object-fit: scale-down;
   }
   .card {
     display: grid;
@@ -206,5 +254,17 @@
     justify-content: center;
     gap: var(--gap-2);
     min-height: var(--target);
+    padding: 0 var(--gap-4);
+    font-weight: 550;
+    color: var(--ink);
+    text-decoration: none;
+    background: var(--surface);
+    border: 1px solid var(--line);
+    border-radius: var(--radius);
+  }
+  a.main {
+    color: var(--on-clay);
+    background: var(--clay);
+    border-color: transparent;
   }
 </style>

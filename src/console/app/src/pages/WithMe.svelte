@@ -1,22 +1,51 @@
-<!-- Folders that others share with this user. -->
+<!-- Folders and files that others share with this user. -->
 <script lang="ts">
+  import { untrack } from 'svelte'
+  import { SvelteSet } from 'svelte/reactivity'
+  import { dialogs } from '../app/dialogs.svelte'
   import { driveAddress, router } from '../app/route.svelte'
   import * as members from '../api/members'
-  import { attempt } from '../folder/actions'
+  import type { FileEntry } from '../api/types'
+  import { attempt, open } from '../folder/actions'
   import { shared } from '../folder/shared.svelte'
   import Button from '../ui/Button.svelte'
   import Card from '../ui/Card.svelte'
+  import IconButton from '../ui/IconButton.svelte'
   import Page from '../ui/Page.svelte'
   import Row from '../ui/Row.svelte'
-  import { dateTime, t } from '../words/words'
+  import { tray } from '../upload/tray.svelte'
+  import { bytes, dateTime, t } from '../words/words'
 
-  void attempt(() => shared.load())
+  /** The roots of those that were unseen. They keep their mark until the page is left. */
+  const fresh = new SvelteSet<string>()
+  let input = $state<HTMLInputElement>()
+  let replaced = ''
+
+  // An upload or a dialog may have changed a file.
+  $effect(() => {
+    if (tray.active === 0 && !dialogs.open) untrack(() => void attempt(() => shared.load()))
+  })
+  $effect(() => {
+    for (const { root } of shared.unseen) fresh.add(root)
+    if (shared.unseen.length > 0) shared.markSeen()
+  })
 
   const leave = (root: string) =>
     attempt(async () => {
       await members.leave(root)
       await shared.load()
     })
+
+  function pick({ path }: FileEntry) {
+    replaced = path
+    input?.click()
+  }
+
+  function picked({ currentTarget }: { currentTarget: HTMLInputElement }) {
+    const [file] = currentTarget.files ?? []
+    if (file) tray.replace(replaced, file)
+    currentTarget.value = ''
+  }
 </script>
 
 <Page title={t('nav_with_me')}>
@@ -24,12 +53,15 @@
     {#if shared.folders && shared.folders.length > 0}
       <ul>
         {#each shared.folders as folder (folder.root)}
-          {@const { name, owner, role } = folder}
-          <Row {name} marks={[t(`member_${role}`)]} note={t('with_me_since', { owner, date: dateTime(folder.since) })}>
-            <span>
-              <Button weight="main" aria-label={t('with_me_open', { name })} onclick={() => router.go(driveAddress(members.pathOf(folder)))}>{t('open')}</Button>
-              <Button aria-label={t('with_me_leave_folder', { name })} onclick={() => leave(folder.root)}>{t('with_me_leave')}</Button>
-            </span>
+          {@const { name, owner, role, entry } = folder}
+          {@const since = t('with_me_since', { owner, date: dateTime(folder.since) })}
+          <Row {name} marks={[...(fresh.has(folder.root) ? [t('with_me_new')] : []), t(`member_${role}`)]} note="{entry ? bytes(entry.size) : t('with_me_folder')} · {since}">
+            {#if entry && role === 'editor'}
+              <IconButton icon="upload" label={t('with_me_replace', { name })} onclick={() => pick(entry)} />
+              <IconButton icon="history" label={t('versions_of', { name })} onclick={() => (dialogs.open = { is: 'versions', entry, among: [] })} />
+            {/if}
+            <Button weight="main" aria-label={t('with_me_open', { name })} onclick={() => (entry ? open(entry, []) : router.go(driveAddress(members.pathOf(folder))))}>{t('open')}</Button>
+            <Button aria-label={t('with_me_leave_folder', { name })} onclick={() => leave(folder.root)}>{t('with_me_leave')}</Button>
           </Row>
         {/each}
       </ul>
@@ -38,10 +70,4 @@
     {/if}
   </Card>
 </Page>
-
-<style>
-  span {
-    display: flex;
-    gap: var(--gap-2);
-  }
-</style>
+<input type="file" hidden bind:this={input} onchange={picked} />

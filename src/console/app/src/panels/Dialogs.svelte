@@ -1,5 +1,6 @@
 <!-- Renders the dialog that is open. -->
 <script lang="ts">
+  import { thumbnailAddress } from '../api/files'
   import { dialogs } from '../app/dialogs.svelte'
   import { toasts } from '../app/toasts.svelte'
   import * as actions from '../folder/actions'
@@ -35,12 +36,15 @@
 {:else if open?.is === 'versions'}
   <Versions entry={open.entry} {close} />
 {:else if open?.is === 'preview'}
-  <Preview entry={open.entry} among={open.among} {close} editorOf={actions.editorOf} />
+  <Preview entry={open.entry} among={open.among} {close} editorOf={actions.editorOf} thumbnailOf={thumbnailAddress} />
 {:else if open?.is === 'edit'}
   {@const { entry } = open}
   {#await import('./Editor.svelte').catch(unloaded) then loaded}{#if loaded}<loaded.default {entry} {close} />{/if}{/await}
 {:else if open?.is === 'rewind'}
   <Rewind folder={open.folder} {close} />
+{:else if open?.is === 'activity'}
+  {@const { folder } = open}
+  {#await import('./Activity.svelte').catch(unloaded) then loaded}{#if loaded}<loaded.default {folder} {close} />{/if}{/await}
 {:else if open?.is === 'keys'}
   <Keys {close} />
 {/if}

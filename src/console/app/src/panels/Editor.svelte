@@ -8,6 +8,7 @@
   import { session } from '../app/session.svelte'
   import { toasts } from '../app/toasts.svelte'
   import { isEditable, kindOf } from '../folder/kind'
+  import { shared } from '../folder/shared.svelte'
   import Button from '../ui/Button.svelte'
   import Confirm from '../ui/Confirm.svelte'
   import Dialog from '../ui/Dialog.svelte'
@@ -94,7 +95,7 @@
       <div class="shown">{#await import('./Markdown.svelte') then { default: Markdown }}<Markdown {text} />{/await}</div>
     {/if}
     {#if isStale}
-      <Notice><p>{t('edit_stale')}</p><Button onclick={() => save(true)}>{t('edit_copy')}</Button></Notice>
+      <Notice><p>{t('edit_stale')}</p>{#if !shared.isSingle(entry.path)}<Button onclick={() => save(true)}>{t('edit_copy')}</Button>{/if}</Notice>
     {:else if refusal instanceof ApiError && refusal.status === 401}
       <Notice>{t('edit_signed_out')}</Notice>
     {:else if refusal}

@@ -1,14 +1,18 @@
 <!-- Shows a picture, a video or a sound with the browser's own elements, or says that the browser cannot. -->
 <script lang="ts">
+  import Picture from '../folder/Picture.svelte'
   import { harmless, t } from '../words/words'
 
-  const { kind, address, name }: { kind: 'image' | 'video' | 'audio'; address: string; name: string } = $props()
-  let hasFailed = $state(false)
-  const onerror = () => (hasFailed = true)
+  /** The `addresses` are tried in order. If none works, one of the `stills` shows at least something of the file. */
+  type Props = { kind: 'image' | 'video' | 'audio'; addresses: string[]; stills?: string[]; name: string }
+  const { kind, addresses, stills = [], name }: Props = $props()
+  let failed = $state.raw<(string | undefined)[]>([])
+  const address = $derived(addresses.find((address) => !failed.includes(address)))
+  const onerror = () => (failed = [...failed, address])
 </script>
 
-{#if hasFailed}
-  <p role="status">{t('preview_failed')}</p>
+{#if !address}
+  <div><Picture addresses={stills} isUrgent /><p role="status">{t('preview_failed')}</p></div>
 {:else if kind === 'image'}
   <img src={address} alt={harmless(name)} {onerror} />
 {:else if kind === 'video'}
@@ -28,6 +32,14 @@
   :global(.zoomed) img {
     max-width: none;
     max-height: none;
+  }
+  div {
+    display: grid;
+    justify-items: center;
+  }
+  div :global(img) {
+    max-width: 100%;
+    max-height: 50dvh;
   }
   p {
     padding: var(--gap-4);

@@ -1,4 +1,4 @@
-<!-- The members of a shared folder, and a form to add one. -->
+<!-- The members of a shared folder or file, and a form to add one. -->
 <script lang="ts">
   import * as members from '../api/members'
   import { attempt } from '../folder/actions'
@@ -9,10 +9,23 @@
   import { t } from '../words/words'
 
   const { path }: { path: string } = $props()
+  const TYPING_MS = 150
   const roles: members.MemberRole[] = ['viewer', 'editor']
   let list = $state.raw<members.Member[]>([])
   let user = $state('')
   let role = $state<members.MemberRole>('viewer')
+  let suggested = $state.raw<string[]>([])
+  const id = $props.id()
+
+  $effect(() => {
+    const [typed, left] = [user.trim(), new AbortController()]
+    // Without suggestions, a name can still be typed in full.
+    const timer = setTimeout(() => typed && members.suggest(typed, left.signal).then((names) => (suggested = names), () => {}), TYPING_MS)
+    return () => {
+      clearTimeout(timer)
+      left.abort()
+    }
+  })
 
   const load = () => attempt(async () => (list = await members.list(path)))
   void load()
@@ -32,7 +45,8 @@
 </script>
 
 <ShortForm submit={add}>
-  <Field label={t('member_user')} required autocomplete="off" bind:value={user} />
+  <Field label={t('member_user')} required autocomplete="off" autocapitalize="none" list={id} bind:value={user} />
+  <datalist {id}>{#each suggested as name (name)}<option value={name}></option>{/each}</datalist>
   <select aria-label={t('member_role')} bind:value={role}>
     {#each roles as name (name)}<option value={name}>{t(`member_${name}`)}</option>{/each}
   </select>
@@ -47,6 +61,9 @@
 </ul>
 
 <style>
+  ul:empty {
+    display: none;
+  }
   select {
     min-height: var(--target);
     padding: 0 var(--gap-2);

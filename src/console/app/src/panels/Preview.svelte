@@ -1,9 +1,10 @@
-<!-- Shows a file without leaving the folder. The arrow keys go through its files.
+<!-- Shows a file without leaving the folder. The arrow keys go through its files, and so do swipes on a picture.
      Content never becomes part of the page: images and media have their own elements, PDFs a frame, text stays text. -->
 <script lang="ts">
   import * as files from '../api/files'
   import type { Entry, FileEntry } from '../api/types'
   import { kindOf } from '../folder/kind'
+  import { previewsOf, thumbnails, type ThumbnailOf } from '../folder/pictures'
   import Button from '../ui/Button.svelte'
   import Dialog from '../ui/Dialog.svelte'
   import Icon from '../ui/Icon.svelte'
@@ -18,10 +19,11 @@
     among: Entry[]
     close: () => void
     addressOf?: (path: string, inline: boolean) => string
+    thumbnailOf?: ThumbnailOf
     /** Returns how to open the editor for a file, if it can be edited. */
     editorOf?: (file: FileEntry) => (() => void) | undefined
   }
-  const { entry, among, close, editorOf, addressOf = (path, inline) => files.contentAddress(path, { inline }) }: Props = $props()
+  const { entry, among, close, editorOf, thumbnailOf, addressOf = (path, inline) => files.contentAddress(path, { inline }) }: Props = $props()
 
   const list = $derived(among.filter((other) => other.type === 'file'))
   // svelte-ignore state_referenced_locally
@@ -31,12 +33,23 @@
   const kind = $derived(kindOf(shown))
   const edit = $derived(editorOf?.(shown))
   const address = $derived(addressOf(shown.path, true))
+  const stills = $derived(thumbnailOf ? thumbnails(shown, thumbnailOf, 'large') : [])
 
   function step(by: number) {
     const next = list[index + by]
     if (!next) return
     shown = next
     zoomed = false
+  }
+
+  const SWIPE_PIXELS = 60
+  let touched: Touch | undefined
+
+  function swiped({ changedTouches: [end] }: TouchEvent) {
+    const isMagnified = zoomed || (visualViewport?.scale ?? 1) > 1.05
+    if (!touched || !end || isMagnified) return
+    const [across, down] = [end.clientX - touched.clientX, end.clientY - touched.clientY]
+    if (Math.abs(across) > Math.max(SWIPE_PIXELS, Math.abs(down))) step(across < 0 ? 1 : -1)
   }
 
   function key(event: KeyboardEvent) {
@@ -48,12 +61,17 @@
 
 <Dialog title={shown.name} {close} {key} wide>
   <div class="preview">
-    <div class={['stage', kind, { zoomed }]}>
+    <div class={['stage', (kind !== 'pdf' || navigator.pdfViewerEnabled) && kind, { zoomed }]}>
       {#key shown.id}
         {#if kind === 'image'}
-          <button type="button" class="zoom" onclick={() => (zoomed = !zoomed)}><Media {kind} {address} name={shown.name} /></button>
+          <button type="button" class="zoom" onclick={() => (zoomed = !zoomed)} ontouchstart={({ touches }) => (touched = touches.length === 1 ? touches[0] : undefined)} ontouchend={swiped}>
+            <Media {kind} addresses={previewsOf(shown, address, thumbnailOf, zoomed)} name={shown.name} />
+          </button>
         {:else if kind === 'video' || kind === 'audio'}
-          <Media {kind} {address} name={shown.name} />
+          <Media {kind} addresses={[address]} {stills} name={shown.name} />
+        {:else if kind === 'pdf' && !navigator.pdfViewerEnabled}
+          <!-- Many phones have no viewer. -->
+          <Media kind="image" addresses={[]} {stills} name={shown.name} />
         {:else if kind === 'pdf'}
           <PdfFrame {address} name={shown.name} />
         {:else if kind === 'text' || kind === 'markdown'}

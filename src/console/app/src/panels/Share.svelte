@@ -41,11 +41,9 @@
 </script>
 
 <Dialog title={t('share_title', { name: entry.name })} {close}>
-  {#if entry.type === 'folder'}
-    <h3>{t('share_people')}</h3>
-    <Members path={entry.path} />
-    <h3>{t('share_by_link')}</h3>
-  {/if}
+  <h3>{t('share_people')}</h3>
+  <Members path={entry.path} />
+  <h3>{t('share_by_link')}</h3>
   <form onsubmit={submit}>
     <fieldset>
       <legend>{t('share_role')}</legend>
@@ -79,8 +77,19 @@
     padding: 0;
     border: 0;
   }
-  legend,
   h3 {
+    font-size: 1rem;
+    font-weight: 600;
+  }
+  h3 ~ h3 {
+    padding-top: var(--gap-3);
+    border-top: 1px solid var(--line);
+  }
+  h3 + ul :global(li:first-child) {
+    padding-top: 0;
+    border-top: 0;
+  }
+  legend {
     padding: 0;
     font-size: var(--text-small);
     font-weight: 550;

@@ -85,7 +85,7 @@
 </Dialog>
 {#if shown}
   {@const { rev, size } = shown}
-  <Preview entry={{ ...entry, size }} among={[]} addressOf={(path, inline) => files.contentAddress(path, { rev, inline })} close={() => (shown = null)} />
+  <Preview entry={{ ...entry, rev, size }} among={[]} thumbnailOf={files.thumbnailAddress} addressOf={(path, inline) => files.contentAddress(path, { rev, inline })} close={() => (shown = null)} />
 {/if}
 {#if unwanted}
   {@const revision = unwanted}

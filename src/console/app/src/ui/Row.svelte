@@ -61,6 +61,7 @@
     padding: 0 var(--gap-2);
     font-size: var(--text-small);
     font-style: normal;
+    white-space: nowrap;
     color: var(--clay-strong);
     background: var(--clay-tint);
     border-radius: var(--radius);

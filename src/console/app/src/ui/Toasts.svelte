@@ -40,6 +40,11 @@
     width: max-content;
     max-width: calc(100vw - 2rem);
   }
+  @media (max-width: 48rem) {
+    .toasts {
+      bottom: 4.5rem;
+    }
+  }
   /* On phones, the buttons of a dialog are at the bottom. */
   .toasts:popover-open {
     inset: var(--gap-4) auto auto 50%;

@@ -80,6 +80,12 @@ class Tray {
     this.#fill()
   }
 
+  /** Uploads a file as the new version of the one at `path`, whatever its own name is. */
+  replace(path: string, file: File): void {
+    this.uploads = [...this.uploads, Object.assign(new Upload(this.#home, file, path), { onConflict: 'replace' })]
+    this.#fill()
+  }
+
   pause(upload: Upload): void {
     upload.state = 'paused'
     upload.stop.abort()

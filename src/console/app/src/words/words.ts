@@ -65,6 +65,9 @@ export const utcDay = (day: string): string => dayInUtc.format(new Date(day))
 /** Returns the day in local time, as a date field has it. */
 export const localDay = (time: Date): string => new Date(time.getTime() - time.getTimezoneOffset() * 60_000).toISOString().slice(0, 10)
 
+const monthOnly = new Intl.DateTimeFormat(language, { month: 'long', year: 'numeric' })
+export const month = (ms: number): string => monthOnly.format(ms)
+
 export const clock = (ms: number): string => withSeconds.format(ms)
 
 /** A short form for lists: the time if it was today, otherwise the date. */
