@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use super::{Cluster, ClusterNetwork, ClusterOptions, MembershipOptions};
 use crate::client::Route;
 use crate::data::faulty_disk::{Faults, FaultyDisk};
+use crate::data::{DataKey, EncryptionOptions};
 use crate::error::ErrorKind;
 use crate::id::{BucketId, ClusterId, GroupId, NodeId, TokenId, UserId};
 use crate::metadata::command::Change;
@@ -35,6 +36,7 @@ use crate::peer::memory::{Network, NetworkOptions};
 use crate::raft::RaftOptions;
 use crate::testing::{TestEngine, initialize, new_node, put_object};
 
+mod canary_test;
 mod releases_test;
 mod split_test;
 
@@ -53,6 +55,7 @@ struct Nodes {
     gone_after: Duration,
     /// Newest level of the nodes that are started next.
     newest_level: Level,
+    raft: RaftOptions,
 }
 
 impl Nodes {
@@ -66,7 +69,8 @@ impl Nodes {
         let network = Network::new(NetworkOptions::default());
         let (directories, running, faults) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         let newest_level = Level::FIRST;
-        let mut nodes = Self { network, directories, running, faults, authority, gone_after, newest_level };
+        let raft = RaftOptions { start_timeout: WAIT_MAX, ..RaftOptions::default() };
+        let mut nodes = Self { network, directories, running, faults, authority, gone_after, newest_level, raft };
         nodes.run(FIRST).await;
         initialize(nodes.on(FIRST)).await;
         let membership = nodes.on(FIRST).membership().expect("is a member");
@@ -107,7 +111,8 @@ impl Nodes {
             newest_level: self.newest_level,
             groups: 4,
             gone_after: self.gone_after,
-            raft: RaftOptions { start_timeout: WAIT_MAX, ..RaftOptions::default() },
+            raft: self.raft.clone(),
+            encryption: Some(EncryptionOptions { key: DataKey::derive(&KEY.0), is_for_all: false }),
             ..ClusterOptions::default()
         };
         let network = self.network.clone();

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use onggi_storage_engine::env::{DiskFile, FileSystem, OpenMode, RealDisk};
+use parking_lot::Mutex;
 
 #[derive(Default)]
 pub struct Faults {
@@ -14,6 +15,8 @@ pub struct Faults {
     pub full: AtomicBool,
     /// Reads wait while this is set.
     pub reads_held: AtomicBool,
+    /// The contents of snapshot files, which are removed soon after they were written.
+    pub removed_snapshots: Mutex<Vec<Vec<u8>>>,
 }
 
 pub struct FaultyDisk {
@@ -44,6 +47,9 @@ impl FileSystem for FaultyDisk {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
+        if path.parent().is_some_and(|directory| directory.ends_with("snapshots")) {
+            self.faults.removed_snapshots.lock().extend(std::fs::read(path));
+        }
         RealDisk.remove(path)
     }
 
