@@ -29,8 +29,8 @@ pub struct VolumeRecord {
     /// Increases with every change.
     pub step: u64,
     pub holds: Holds,
-    /// The number of data shards. The seats then have one shard each, in this order, the last two of them parity. 0: every
-    /// seat has everything.
+    /// The number of data shards. The seats then have one shard each, in this order, and the last one or two have parity.
+    /// 0: every seat has everything.
     pub data_shards: u16,
 }
 
@@ -50,6 +50,11 @@ impl VolumeRecord {
         self.seats == self.target
     }
 
+    /// Returns how many shards may be lost, and so how many one disk or host may have. 0: the volume has copies.
+    pub fn parity_shards(&self) -> usize {
+        parity_shards(self.data_shards, &self.seats)
+    }
+
     /// Returns the nodes that are getting the bytes, once for each shard.
     pub fn newcomers(&self) -> impl Iterator<Item = NodeId> {
         newcomers(&self.seats, &self.target, self.data_shards > 0).map(|(_, node)| node)
@@ -64,6 +69,11 @@ impl VolumeRecord {
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> {
         self.seats.iter().copied().chain(self.newcomers())
     }
+}
+
+/// Returns how many of these seats have parity.
+pub fn parity_shards(data_shards: u16, seats: &[NodeId]) -> usize {
+    if data_shards == 0 { 0 } else { seats.len().saturating_sub(data_shards.into()) }
 }
 
 /// Returns who is in `target` and not in `seats` yet, each with its place. With shards, each place counts by itself,
@@ -89,8 +99,8 @@ pub fn volume(view: &dyn MetadataView, volume: VolumeId) -> Result<Option<Volume
 
 // ---- decisions ----
 
-/// Shards that are not data. So many may be lost, and one disk or host has at most so many of a volume.
-pub const PARITY_SHARDS: usize = 2;
+/// The code has no more parity shards than these.
+pub const PARITY_SHARDS_MAX: usize = 2;
 
 /// Creates a volume for each of `seats`. `last` is the last volume that the proposer knew, so that two proposers do not
 /// both create what is missing.
@@ -105,7 +115,7 @@ pub(crate) fn create(
     }
     for seats in seats {
         check_seats(draft, seats, 1)?;
-        if data_shards > 0 && seats.len() != usize::from(data_shards) + PARITY_SHARDS {
+        if data_shards > 0 && !(1..=PARITY_SHARDS_MAX).contains(&parity_shards(data_shards, seats)) {
             return Err(Refusal::InvalidVolume.into());
         }
     }
@@ -140,7 +150,7 @@ pub(crate) fn set_target(
 ) -> Decision<Outcome> {
     let standing = standing(draft, volume, expected_step)?;
     let has_shards = standing.data_shards > 0;
-    check_seats(draft, target, if has_shards { PARITY_SHARDS } else { 1 })?;
+    check_seats(draft, target, standing.parity_shards().max(1))?;
     if has_shards && target.len() != standing.seats.len() {
         return Err(Refusal::InvalidVolume.into());
     }
@@ -186,7 +196,7 @@ pub(crate) fn held_by(draft: &Draft<'_>, nodes: &BTreeSet<NodeId>) -> Decision<u
 /// Returns how many disks or hosts the shards of all volumes need, so that any one of them may be lost.
 pub fn units_needed<'a>(volumes: impl IntoIterator<Item = &'a VolumeRecord>) -> usize {
     let with_shards = volumes.into_iter().filter(|volume| volume.data_shards > 0);
-    with_shards.map(|volume| volume.seats.len().div_ceil(PARITY_SHARDS)).max().unwrap_or(0)
+    with_shards.map(|volume| volume.seats.len().div_ceil(volume.parity_shards().max(1))).max().unwrap_or(0)
 }
 
 /// Returns how many more disks or hosts must be there and up, so that all shards can leave those that are lost or being

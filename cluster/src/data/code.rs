@@ -1,4 +1,4 @@
-//! Erasure code: `k` data shards and two parity shards, of which any `k` restore the others. Pure.
+//! Erasure code: `k` data shards and one or two parity shards, of which any `k` restore the others. Pure.
 //! The first parity shard is the sum of the data shards, the second one the sum of gⁱ · shard i, in GF(2⁸) with the
 //! polynomial 0x11D and g = 2, as in RAID 6 (H. Peter Anvin, "The mathematics of RAID-6"). Addition is XOR.
 //! Invariant: this is a format on disk. It works column by column, so any range of the shards can be restored by itself.
@@ -6,8 +6,8 @@
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
+use onggi_storage_engine::env::Buffer;
 
-pub const PARITY: usize = 2;
 /// The low byte of the polynomial.
 const POLYNOMIAL: u8 = 0x1D;
 /// So much of each shard is computed at a time, which stays in the first cache of the processor.
@@ -43,10 +43,10 @@ pub fn shard_bytes(chunk_bytes: u32, data: u8) -> u32 {
 
 /// Divides a chunk into `data` shards, and adds the parity. The last data shards end with zeros if necessary. Data is not
 /// copied.
-pub fn encode(payload: &[Bytes], data: u8) -> Vec<Vec<Bytes>> {
+pub fn encode(payload: &[Bytes], data: u8, parity: usize) -> Vec<Vec<Bytes>> {
     let bytes: usize = payload.iter().map(Bytes::len).sum();
     let size = shard_bytes(bytes as u32, data) as usize;
-    let (mut shards, mut pieces) = (Vec::with_capacity(usize::from(data) + PARITY), payload.iter().cloned());
+    let (mut shards, mut pieces) = (Vec::with_capacity(usize::from(data) + parity), payload.iter().cloned());
     let mut rest = pieces.next().unwrap_or_default();
     for _ in 0..data {
         let (mut shard, mut missing) = (Vec::new(), size);
@@ -67,21 +67,21 @@ pub fn encode(payload: &[Bytes], data: u8) -> Vec<Vec<Bytes>> {
         }
         shards.push(shard);
     }
-    let parity = parity(&shards, size);
-    shards.extend(parity.map(|shard| vec![shard.into()]));
+    let computed = parity_of(&shards, size, parity > 1);
+    shards.extend(computed.into_iter().take(parity).map(|shard| vec![shard.into()]));
     shards
 }
 
-/// Computes both parity shards block by block, so that each byte comes from memory once.
-fn parity(shards: &[Vec<Bytes>], size: usize) -> [Vec<u8>; PARITY] {
-    let mut parity = [Vec::with_capacity(size), Vec::with_capacity(size)];
+/// Computes the parity shards block by block, so that each byte comes from memory once.
+fn parity_of(shards: &[Vec<Bytes>], size: usize, has_second: bool) -> [Vec<u8>; 2] {
+    let (mut sum, mut weighted) = (Vec::with_capacity(size), Vec::with_capacity(if has_second { size } else { 0 }));
     let mut unread: Vec<(&[u8], _)> = shards.iter().rev().map(|shard| (&[][..], shard.iter())).collect();
     for start in (0..size).step_by(BLOCK_BYTES) {
         let end = size.min(start + BLOCK_BYTES);
-        parity.iter_mut().for_each(|shard| shard.resize(end, 0));
-        let [sum, weighted] = &mut parity;
+        sum.resize(end, 0);
+        weighted.resize(if has_second { end } else { 0 }, 0);
         for (piece, later) in &mut unread {
-            double(&mut weighted[start..]);
+            double(weighted.get_mut(start..).unwrap_or_default());
             let mut at = start;
             while at < end {
                 if piece.is_empty() {
@@ -90,26 +90,27 @@ fn parity(shards: &[Vec<Bytes>], size: usize) -> [Vec<u8>; PARITY] {
                 }
                 let (now, rest) = piece.split_at(piece.len().min(end - at));
                 add(&mut sum[at..], now);
-                add(&mut weighted[at..], now);
+                add(weighted.get_mut(at..).unwrap_or_default(), now);
                 (at, *piece) = (at + now.len(), rest);
             }
         }
     }
-    parity
+    [sum, weighted]
 }
 
 /// Returns the same columns of the shard `wanted` as `shards` have, each with its number. `None`: there are too few.
-pub fn restore(shards: &[(u8, Bytes)], data: u8, wanted: u8) -> Option<Vec<u8>> {
+pub fn restore(shards: &[(u8, Bytes)], data: u8, wanted: u8) -> Option<Bytes> {
     let shards = shards.get(..usize::from(data))?;
     let numbers: Vec<u8> = shards.iter().map(|(number, _)| *number).collect();
     let factors = factors(&numbers, data, wanted)?;
-    let mut restored = vec![0; shards.first()?.1.len()];
+    let mut restored = Buffer::new(shards.first()?.1.len());
     if shards.iter().any(|(_, shard)| shard.len() != restored.len()) {
         return None;
     }
     // Horner's rule over the bits of the factors needs only sums and doubling, which are vector instructions.
     let bits = factors.iter().map(|factor| u8::BITS - factor.leading_zeros()).max()?;
     for (number, block) in restored.chunks_mut(BLOCK_BYTES).enumerate() {
+        block.fill(0);
         for bit in (0..bits).rev() {
             if bit + 1 < bits {
                 double(block);
@@ -118,7 +119,7 @@ pub fn restore(shards: &[(u8, Bytes)], data: u8, wanted: u8) -> Option<Vec<u8>> 
             with_bit.for_each(|((_, shard), _)| add(block, &shard[number * BLOCK_BYTES..]));
         }
     }
-    Some(restored)
+    Some(Bytes::from_owner(restored))
 }
 
 /// Returns by what each of these shards is multiplied, so that the sum is the one that is wanted.
@@ -192,7 +193,7 @@ mod tests {
     #[test]
     fn the_shards_of_a_chunk_stay_as_they_are() {
         let payload = [Bytes::from_static(&[0x01, 0x80, 0xFF, 0x10]), Bytes::from_static(&[0x20, 0x53, 0xCA])];
-        let shards: Vec<Vec<u8>> = encode(&payload, 3).iter().map(|shard| joined(shard).to_vec()).collect();
+        let shards: Vec<Vec<u8>> = encode(&payload, 3, 2).iter().map(|shard| joined(shard).to_vec()).collect();
         assert_eq!(shards[..3], [vec![0x01, 0x80, 0xFF], vec![0x10, 0x20, 0x53], vec![0xCA, 0, 0]]);
         assert_eq!(shards[3..], [vec![0xDB, 0xA0, 0xAC], vec![0x2E, 0xC0, 0x59]]);
     }
@@ -207,7 +208,7 @@ mod tests {
         ) {
             let cut = cut.index(payload.len());
             let pieces = [Bytes::copy_from_slice(&payload[..cut]), Bytes::copy_from_slice(&payload[cut..])];
-            let shards: Vec<Bytes> = encode(&pieces, data).iter().map(|shard| joined(shard)).collect();
+            let shards: Vec<Bytes> = encode(&pieces, data, 2).iter().map(|shard| joined(shard)).collect();
             prop_assert_eq!(&shards[..usize::from(data)].concat()[..payload.len()], &payload[..]);
             let from = from.index(shards[0].len());
             let left: Vec<(u8, Bytes)> = (0..data + 2).filter(|number| !lost.contains(number))
@@ -222,10 +223,16 @@ mod tests {
     #[test]
     fn shards_of_several_blocks_are_restored() {
         let payload: Bytes = (0..8 * BLOCK_BYTES).map(|at| (at * at / 7) as u8).collect();
-        let shards: Vec<(u8, Bytes)> = (0..).zip(encode(&[payload], 3).iter().map(|shard| joined(shard))).collect();
+        let shards: Vec<(u8, Bytes)> = (0..).zip(encode(&[payload], 3, 2).iter().map(|shard| joined(shard))).collect();
         for (wanted, shard) in &shards[..2] {
             assert_eq!(restore(&shards[2..], 3, *wanted).as_deref(), Some(&shard[..]));
         }
+    }
+
+    #[test]
+    fn a_single_parity_shard_is_the_first_of_two() {
+        let payload: [Bytes; 1] = [(0..5 * BLOCK_BYTES + 1).map(|at| (at * at / 7) as u8).collect()];
+        assert!(encode(&payload, 2, 1) == encode(&payload, 2, 2)[..3]);
     }
 
     #[test]

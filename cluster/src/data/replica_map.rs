@@ -12,7 +12,7 @@ use crate::id::{BlobId, GroupId, NodeId, OwnerKey, VolumeId};
 use crate::metadata::membership::groups::majority;
 use crate::metadata::membership::partition_map::PartitionMap;
 use crate::metadata::membership::{GroupRecord, RangeRecord};
-use crate::metadata::volume::{Holds, VolumeRecord, newcomers, old_part};
+use crate::metadata::volume::{Holds, VolumeRecord, newcomers, old_part, parity_shards};
 
 /// The group or volume whose nodes have some bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,6 +82,10 @@ impl ReplicaSet {
         Member { node, shard: u8::try_from(place).ok().filter(|_| self.data_shards > 0) }
     }
 
+    pub fn parity_shards(&self) -> usize {
+        parity_shards(self.data_shards.into(), &self.voters)
+    }
+
     pub fn contains(&self, node: NodeId) -> bool {
         self.members().any(|member| member.node == node)
     }
@@ -126,8 +130,8 @@ pub struct ReplicaMap {
     partitions: PartitionMap,
     groups: BTreeMap<GroupId, Arc<ReplicaSet>>,
     volumes: BTreeMap<VolumeId, Arc<ReplicaSet>>,
-    /// The volumes that take new blobs, by their number of data shards. None may be able to.
-    new: BTreeMap<u8, Vec<VolumeId>>,
+    /// The volumes that take new blobs, by their numbers of data and parity shards. None may be able to.
+    new: BTreeMap<(u8, usize), Vec<VolumeId>>,
     /// The volumes with old bytes, by their owners.
     old: Vec<OldBytes>,
     /// Every node of the cluster, whether or not it has replicas.
@@ -158,10 +162,10 @@ impl ReplicaMap {
     pub fn with_volumes<'a>(mut self, volumes: impl IntoIterator<Item = &'a VolumeRecord>) -> Self {
         for record in volumes {
             let set = Arc::new(ReplicaSet::from(record));
-            let data_shards = set.data_shards;
+            let shards = (set.data_shards, set.parity_shards());
             self.volumes.insert(record.volume, set);
             match record.holds {
-                Holds::New => self.new.entry(data_shards).or_default().push(record.volume),
+                Holds::New => self.new.entry(shards).or_default().push(record.volume),
                 // The parts of the same owners were created together, in this order.
                 Holds::Old { owners, part: 0, .. } => self.old.push(OldBytes { owners, volumes: vec![record.volume] }),
                 Holds::Old { .. } => {
@@ -243,8 +247,8 @@ impl ReplicaMap {
         self.volumes.iter().map(|(volume, set)| (*volume, set))
     }
 
-    /// Returns the volumes that take new blobs, by their number of data shards. 0: copies.
-    pub fn new_volumes(&self) -> &BTreeMap<u8, Vec<VolumeId>> {
+    /// Returns the volumes that take new blobs, by their numbers of data and parity shards. Both are 0 for copies.
+    pub fn new_volumes(&self) -> &BTreeMap<(u8, usize), Vec<VolumeId>> {
         &self.new
     }
 

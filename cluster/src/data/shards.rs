@@ -76,7 +76,7 @@ async fn gather(
 async fn computed(found: Vec<(u8, Bytes)>, data_shards: u8, wanted: u8) -> Result<Bytes> {
     // A large shard takes a millisecond, for which small requests must not wait.
     let restored = blocking::run("restore a shard", move || Ok(code::restore(&found, data_shards, wanted))).await?;
-    restored.map(Into::into).ok_or_else(|| Error::new(ErrorKind::Corrupt, "the shards of a chunk do not match"))
+    restored.ok_or_else(|| Error::new(ErrorKind::Corrupt, "the shards of a chunk do not match"))
 }
 
 /// Returns the shards in the order of their nodes.
@@ -110,7 +110,7 @@ mod tests {
         let voters: Vec<NodeId> = (1..=4).map(NodeId).collect();
         let holder = Holder::Volume(VolumeId(1));
         let set = ReplicaSet { holder, target: voters.clone(), voters: voters.clone(), data_shards: 2 };
-        let shards = code::encode(&[Bytes::from_static(b"abcd")], 2);
+        let shards = code::encode(&[Bytes::from_static(b"abcd")], 2, 2);
         let read = |node: NodeId, shard: u8| -> BoxFuture<'static, Result<Bytes>> {
             let answer = answers[node.0 as usize - 2].map(|()| shards[usize::from(shard)].concat().into());
             Box::pin(async move { answer.map_err(|kind| Error::new(kind, "no")) })

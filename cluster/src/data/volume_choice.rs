@@ -27,7 +27,7 @@ enum Fitness {
 }
 
 /// Returns the volume for a new blob, or `None` if there are no volumes yet. It has the most data shards, up to
-/// `shards_max`, that are possible at the moment. `random`: independent random numbers.
+/// `shards_max`, and then the most parity that are possible at the moment. `random`: independent random numbers.
 pub fn choose(
     map: &ReplicaMap,
     shards_max: u64,
@@ -35,7 +35,7 @@ pub fn choose(
     mut random: impl FnMut() -> u64,
 ) -> Result<Option<Arc<ReplicaSet>>> {
     let mut result = Ok(None);
-    let fitting = map.new_volumes().iter().rev().filter(|(data_shards, _)| u64::from(**data_shards) <= shards_max);
+    let fitting = map.new_volumes().iter().rev().filter(|((data, _), _)| u64::from(*data) <= shards_max);
     for (_, volumes) in fitting {
         result = choose_of(map, volumes, look, &mut random).map(Some);
         if result.is_ok() {
@@ -62,7 +62,7 @@ pub fn choose_for_small(
     if fullest.free_bytes > fullest.total_bytes / 2 {
         return None;
     }
-    let volumes = map.new_volumes().get(&0)?;
+    let volumes = map.new_volumes().get(&(0, 0))?;
     let is_better = |set: &Arc<ReplicaSet>| {
         matches!(fitness(set, look), Fitness::Whole { .. })
             && set.voters.iter().filter_map(room).any(|room| room.free_bytes > fullest.free_bytes.saturating_mul(2))

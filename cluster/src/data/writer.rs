@@ -284,7 +284,7 @@ impl Destination {
 
     /// Returns the most data shards of a volume that takes new blobs, or 0 if all have copies.
     pub fn data_shards_max(&self) -> u8 {
-        self.replicas.borrow().new_volumes().keys().last().copied().unwrap_or(0)
+        self.replicas.borrow().new_volumes().keys().last().map_or(0, |(data, _)| *data)
     }
 
     /// Chooses where a new blob goes. Its ID changes if that is a volume. It is divided into at most `shards_max` shards.

@@ -2,8 +2,8 @@
 //! Owns: how many copies and shards there are, and where the next one goes.
 //! Does not own: when a node counts as gone (`is_up` is an argument), and how a node gets the bytes (`data::seats`).
 //! Invariants: pure; a volume only loses the seats of nodes that the operator gave up, or that are fuller than others
-//! (`balance`), and one whose nodes are all gone stays as it is; a unit has one seat of a volume, or two shards where
-//! there are fewer units than shards; planning again after a plan was carried out changes nothing.
+//! (`balance`), and one whose nodes are all gone stays as it is; a unit has one seat of a volume, or as many shards as
+//! may be lost where there are fewer units than shards; planning again after a plan was carried out changes nothing.
 
 mod balance;
 
@@ -14,7 +14,7 @@ use crate::data::{Code, Room};
 use crate::id::{GroupId, HostId, NodeId, VolumeId};
 use crate::metadata::membership::HOSTS_MIN;
 use crate::metadata::membership::groups::majority;
-use crate::metadata::volume::{Holds, PARITY_SHARDS, VolumeRecord};
+use crate::metadata::volume::{Holds, PARITY_SHARDS_MAX, VolumeRecord};
 use crate::placement::planner::{NodeState, NodeView, member_hosts, tie};
 
 pub use balance::balance;
@@ -24,11 +24,15 @@ pub use balance::balance;
 const SEATS_PER_DISK: usize = 32;
 const COPIES_ON_HOSTS: usize = 3;
 const COPIES_ON_DISKS: usize = 2;
-/// From so many units on, large blobs have so many data shards. One unit is left over, so that it can be emptied, and that
-/// there are whole volumes after a loss. With fewer units, shards would need as much room as copies.
-const DATA_SHARDS: [(usize, u16); 3] = [(12, 8), (8, 5), (6, 3)];
+/// From so many units on, large blobs have so many data and parity shards. One unit is left over, so that it can be
+/// emptied, and that there are whole volumes after a loss.
+const SHARDS: [(usize, Shards); 4] = [(12, (8, 2)), (8, (5, 2)), (6, (3, 2)), (4, (2, 1))];
+const COPIES: Shards = (0, 0);
 /// One part in this many of each disk is kept for new data: further copies of old data do not use it.
 const KEPT_PART: u64 = 4;
+
+/// The numbers of data and parity shards.
+type Shards = (u16, usize);
 
 /// A disk, and what is known about it.
 #[derive(Clone, Debug, PartialEq)]
@@ -79,7 +83,7 @@ enum Seat {
     Needed,
     /// No copy was lost, so this one is not worth the room for new data.
     Extra,
-    /// Like `Needed`, but with up to `PARITY_SHARDS` shards on a unit.
+    /// Like `Needed`, but with two shards on a unit.
     Crowded,
 }
 
@@ -99,7 +103,7 @@ pub fn home<'a>(nodes: &[NodeView], groups: impl Iterator<Item = &'a [NodeId]>) 
 /// Returns the changes that are due. `home` is the host that has the groups.
 pub fn steps(disks: &[DiskView], home: HostId, volumes: &[VolumeRecord], code: Code) -> Vec<VolumeStep> {
     let mut all = Disks::new(disks, home, volumes, |_| true);
-    let (mut steps, mut new) = (Vec::new(), BTreeMap::<u16, usize>::new());
+    let (mut steps, mut new) = (Vec::new(), BTreeMap::<Shards, usize>::new());
     for volume in volumes {
         let step = all.new_target(volume);
         let target = match &step {
@@ -107,16 +111,16 @@ pub fn steps(disks: &[DiskView], home: HostId, volumes: &[VolumeRecord], code: C
             _ => &volume.target,
         };
         let takes_blobs = volume.holds == Holds::New && all.takes_blobs(volume, target);
-        *new.entry(volume.data_shards).or_default() += usize::from(takes_blobs);
+        *new.entry((volume.data_shards, volume.parity_shards())).or_default() += usize::from(takes_blobs);
         steps.extend(step);
     }
     // New data does not wait for a disk that may be lost.
     let mut present = Disks::new(disks, home, volumes, |disk| !disk.is_away);
     let first = volumes.last().map_or(1, |last| last.volume.0 + 1);
-    for data_shards in all.data_shards(code).into_iter().chain([0]) {
-        let width = if data_shards == 0 { present.copies } else { usize::from(data_shards) + PARITY_SHARDS };
+    for shards @ (data_shards, parity) in all.shards(code).into_iter().chain([COPIES]) {
+        let width = if shards == COPIES { present.copies } else { usize::from(data_shards) + parity };
         let wanted = (SEATS_PER_DISK * present.usable.len()).div_ceil(width);
-        let missing = (first..).take(wanted.saturating_sub(new.get(&data_shards).copied().unwrap_or(0)));
+        let missing = (first..).take(wanted.saturating_sub(new.get(&shards).copied().unwrap_or(0)));
         let seats: Vec<Vec<NodeId>> = missing.map(|number| present.place(VolumeId(number), width)).collect();
         // Without room for all of them, a later plan creates them. Each command follows the last volume, so there is one.
         if !seats.is_empty() && seats.iter().all(|seats| seats.len() == width) {
@@ -141,8 +145,16 @@ pub fn takes_new_blobs(placement: &Placement) -> impl Fn(&VolumeRecord) -> bool 
     move |volume| {
         let has_two = |node: NodeId| volume.seats.contains(&node);
         volume.data_shards == 0
-            || are_apart(&volume.seats) && are_apart(&volume.target) && !volume.newcomers().any(has_two)
+            || is_enough_parity(volume.parity_shards(), by_host)
+                && are_apart(&volume.seats)
+                && are_apart(&volume.target)
+                && !volume.newcomers().any(has_two)
     }
+}
+
+/// Shards must survive as many losses as the copies that they replace.
+fn is_enough_parity(parity: usize, by_host: bool) -> bool {
+    parity + 1 >= if by_host { COPIES_ON_HOSTS } else { COPIES_ON_DISKS }
 }
 
 impl<'a> Disks<'a> {
@@ -166,18 +178,21 @@ impl<'a> Disks<'a> {
         self.known.get(&node).map_or(Unit::Disk(node), |disk| unit(&disk.node, self.by_host))
     }
 
-    /// Returns the number of data shards of large blobs, if there are enough units. Those that are down count, too.
-    fn data_shards(&self, code: Code) -> Option<u16> {
+    /// Returns the shards of large blobs, if there are enough units. Those that are down count, too.
+    fn shards(&self, code: Code) -> Option<Shards> {
         let members = self.known.values().filter(|disk| disk.node.state != NodeState::Removed);
         let home = self.usable.first().map(|disk| disk.node.host);
         let units = members.filter(|disk| self.by_host || Some(disk.node.host) == home);
         let units: BTreeSet<Unit> = units.map(|disk| unit(&disk.node, self.by_host)).collect();
         match code {
             Code::Copies => None,
-            Code::Shards(data) if units.len() >= usize::from(data) + PARITY_SHARDS => Some(data.into()),
+            Code::Shards(data) if units.len() >= usize::from(data) + PARITY_SHARDS_MAX => {
+                Some((data.into(), PARITY_SHARDS_MAX))
+            }
             // Too few units for the operator's code get what they would get without it.
             Code::Auto | Code::Shards(_) => {
-                DATA_SHARDS.into_iter().find(|(least, _)| units.len() >= *least).map(|(_, data_shards)| data_shards)
+                let (_, shards) = SHARDS.into_iter().find(|(least, _)| units.len() >= *least)?;
+                is_enough_parity(shards.1, self.by_host).then_some(shards)
             }
         }
     }
@@ -208,7 +223,8 @@ impl<'a> Disks<'a> {
             return None;
         }
         let mut target = volume.target.clone();
-        let seat = if self.usable_units < target.len() { Seat::Crowded } else { Seat::Needed };
+        let may_crowd = self.usable_units < target.len() && volume.parity_shards() == PARITY_SHARDS_MAX;
+        let seat = if may_crowd { Seat::Crowded } else { Seat::Needed };
         // A shard that is being copied goes elsewhere before one that is complete.
         let mut numbers: Vec<usize> = (0..target.len()).collect();
         numbers.sort_by_key(|number| volume.seats.get(*number) == target.get(*number));
@@ -288,7 +304,7 @@ impl<'a> Disks<'a> {
     /// Returns the best node for one more seat beside `target`: in a zone with few of them, then with few seats for its
     /// weight. Where units have two shards, an emptier one comes first, and then another disk of the same host.
     fn next(&self, volume: VolumeId, target: &[NodeId], seat: Seat) -> Option<NodeId> {
-        let most = if seat == Seat::Crowded { PARITY_SHARDS } else { 1 };
+        let most = if seat == Seat::Crowded { PARITY_SHARDS_MAX } else { 1 };
         let is_apart = |disk: &&&DiskView| self.crowd(target, disk.node.node).0 < most;
         let spares = |room: &Room| room.free_bytes * KEPT_PART >= room.free_bytes + room.used_bytes;
         let has_room = |disk: &&&DiskView| {

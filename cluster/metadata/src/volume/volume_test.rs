@@ -112,6 +112,17 @@ fn a_node_takes_a_second_shard_where_there_are_few_nodes() {
 }
 
 #[test]
+fn no_node_takes_a_second_shard_where_only_one_may_be_lost() {
+    let mut group = cluster();
+    let create =
+        |seats: &[u64]| SystemChange::CreateVolumes { last: VolumeId(0), data_shards: 2, seats: vec![nodes(seats)] };
+    assert_eq!(group.commit_system(create(&[1, 2])), refused(Refusal::InvalidVolume), "there is no parity");
+    assert_eq!(group.commit_system(create(&[1, 2, 3])), Outcome::Done);
+    assert_eq!(group.commit_system(set_target(1, &[1, 2, 1], 1)), refused(Refusal::InvalidVolume));
+    assert_eq!(group.commit_system(set_target(1, &[1, 2, 4], 1)), Outcome::Done);
+}
+
+#[test]
 fn old_bytes_become_volumes_where_they_are_and_only_once() {
     let mut group = cluster();
     group.commit_system(SystemChange::SetPartitionMap { map: PartitionMap::even(2) });

@@ -90,7 +90,7 @@ impl ReplicatedBlob {
             0 => vec![Chunk::new(chunk, payload)],
             data_shards => {
                 let of_shard = |(number, shard)| Chunk::new(chunk.blob().shard(number).chunk(chunk.number()), shard);
-                (0..).zip(code::encode(&payload, data_shards)).map(of_shard).collect()
+                (0..).zip(code::encode(&payload, data_shards, self.set.parity_shards())).map(of_shard).collect()
             }
         };
         self.quorum.send();

@@ -8,7 +8,7 @@ use crate::data::{Code, Room};
 use crate::id::{HostId, NodeId, VolumeId};
 use crate::metadata::membership::partition_map::PartitionMap;
 use crate::metadata::membership::{self, NodeRecord};
-use crate::metadata::volume::{Holds, PARITY_SHARDS, VolumeRecord, newcomers, units_needed};
+use crate::metadata::volume::{Holds, PARITY_SHARDS_MAX, VolumeRecord, newcomers, units_needed};
 use crate::placement::planner::{NodeState, NodeView};
 
 struct Machines {
@@ -153,7 +153,10 @@ fn one_machine_grows_from_one_disk_to_four() {
     machines.add_disk(1);
     machines.add_disk(1);
     machines.settle();
-    assert_eq!((machines.shards(), machines.counts(), machines.spread()), ([(0, 64)].into(), vec![32; 4], (1, 2)));
+    assert_eq!(
+        (machines.shards(), machines.counts(), machines.spread()),
+        ([(0, 64), (2, 43)].into(), vec![32; 4], (1, 2))
+    );
 }
 
 #[test]
@@ -198,13 +201,33 @@ fn the_operator_sets_the_code_where_there_are_enough_disks() {
     let codes = |disks, code| {
         let mut machines = Machines { code, ..Machines::new(&[disks]) };
         machines.settle();
-        machines.shards().into_keys().collect::<Vec<u16>>()
+        let codes = machines.volumes.iter().map(|volume| (volume.data_shards, volume.parity_shards()));
+        codes.filter(|code| *code != (0, 0)).collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>()
     };
-    assert_eq!(codes(4, Code::Auto), [0]);
-    assert_eq!(codes(4, Code::Shards(2)), [0, 2]);
-    assert_eq!(codes(6, Code::Shards(4)), [0, 4]);
-    assert_eq!(codes(12, Code::Copies), [0]);
-    assert_eq!(codes(6, Code::Shards(5)), [0, 3], "seven shards need seven disks");
+    assert_eq!([3, 4, 5, 6].map(|disks| codes(disks, Code::Auto)), [vec![], vec![(2, 1)], vec![(2, 1)], vec![(3, 2)]]);
+    assert_eq!(codes(4, Code::Shards(2)), [(2, 2)]);
+    assert_eq!(codes(6, Code::Shards(4)), [(4, 2)]);
+    assert_eq!(codes(12, Code::Copies), []);
+    assert_eq!(codes(6, Code::Shards(5)), [(3, 2)], "seven shards need seven disks");
+}
+
+#[test]
+fn a_single_parity_shard_never_shares_a_disk_and_is_not_enough_for_hosts() {
+    let mut machines = Machines::new(&[4]);
+    machines.settle();
+    assert_eq!(units_needed(&machines.volumes), 3);
+    for (lost, waiting) in [(1, 0), (2, 1)] {
+        machines.disk(lost).node.up = false;
+        machines.settle();
+        for volume in machines.volumes.iter().filter(|volume| volume.data_shards > 0) {
+            let on_lost = volume.seats.iter().filter(|node| node.0 <= lost).count();
+            assert_eq!((on_lost, volume.seats.iter().collect::<BTreeSet<_>>().len()), (waiting, 3), "{volume:?}");
+        }
+    }
+    (0..3).for_each(|_| machines.add_host(1));
+    machines.settle();
+    assert!(machines.crowds().iter().all(|crowd| crowd == &[1, 1, 1]), "{:?}", machines.crowds());
+    assert_eq!(of_new_blobs(&machines).into_keys().collect::<Vec<_>>(), [0], "four hosts get three copies");
 }
 
 #[test]
@@ -212,7 +235,7 @@ fn a_cluster_shrinks_to_half_its_shards_and_any_host_may_still_be_lost() {
     for (hosts, disks) in [(12, 1), (11, 1), (9, 2), (8, 1), (7, 1), (6, 3)] {
         let mut machines = Machines::new(&vec![disks; hosts]);
         machines.settle();
-        let shards = usize::from(*machines.shards().keys().last().expect("has volumes")) + PARITY_SHARDS;
+        let shards = usize::from(*machines.shards().keys().last().expect("has volumes")) + PARITY_SHARDS_MAX;
         let least = units_needed(&machines.volumes);
         assert_eq!(least, shards.div_ceil(2));
         for left in (least..hosts).rev() {
@@ -264,15 +287,6 @@ fn shards_on_the_disks_of_one_host_spread_over_further_hosts() {
 fn volumes_with_two_shards_on_a_host_take_no_new_blobs() {
     let mut machines = Machines::new(&[1; 8]);
     machines.settle();
-    let of_new_blobs = |machines: &Machines| {
-        let mut placement = Placement::alone(PartitionMap::even(1), NodeId(1));
-        placement.nodes = machines.disks.iter().map(|disk| (disk.node.node, record_of(&disk.node))).collect();
-        let takes = takes_new_blobs(&placement);
-        let mut shards = BTreeMap::<u16, usize>::new();
-        let taking = machines.volumes.iter().filter(|volume| takes(volume));
-        taking.for_each(|volume| *shards.entry(volume.data_shards).or_default() += 1);
-        shards
-    };
     assert_eq!(of_new_blobs(&machines), [(0, 86), (5, 37)].into());
     for node in [7, 8] {
         machines.disk(node).node.state = NodeState::Removed;
@@ -283,6 +297,17 @@ fn volumes_with_two_shards_on_a_host_take_no_new_blobs() {
     machines.add_host(1);
     machines.settle();
     assert_eq!(of_new_blobs(&machines), [(0, 86), (3, 39), (5, 37)].into());
+}
+
+/// Returns how many volumes take new blobs, by their number of data shards.
+fn of_new_blobs(machines: &Machines) -> BTreeMap<u16, usize> {
+    let mut placement = Placement::alone(PartitionMap::even(1), NodeId(1));
+    placement.nodes = machines.disks.iter().map(|disk| (disk.node.node, record_of(&disk.node))).collect();
+    let takes = takes_new_blobs(&placement);
+    let mut shards = BTreeMap::<u16, usize>::new();
+    let taking = machines.volumes.iter().filter(|volume| takes(volume));
+    taking.for_each(|volume| *shards.entry(volume.data_shards).or_default() += 1);
+    shards
 }
 
 fn record_of(view: &NodeView) -> NodeRecord {
