@@ -7,4 +7,5 @@ pub mod export;
 pub mod logging;
 pub mod metrics;
 pub mod recent;
+mod text_lines;
 pub mod traces;

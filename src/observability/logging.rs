@@ -11,6 +11,7 @@ use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
 use crate::config::observability::{LogFormat, ObservabilityConfig};
 use crate::observability::audit::{self, AuditLayer};
 use crate::observability::export;
+use crate::observability::text_lines::TextLines;
 
 /// Changes the log filter of the running process.
 pub struct LogFilter(reload::Handle<EnvFilter, Registry>);
@@ -28,7 +29,10 @@ pub fn init(config: &ObservabilityConfig) -> Result<LogFilter, String> {
     // If standard error fails, reporting that on standard error would panic.
     let lines = fmt::layer().log_internal_errors(false).with_writer(std::io::stderr);
     let lines = match config.log_format {
-        LogFormat::Text => lines.with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr())).boxed(),
+        LogFormat::Text => lines
+            .with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()))
+            .event_format(TextLines::default())
+            .boxed(),
         LogFormat::Json => lines.json().flatten_event(true).boxed(),
     };
     let (filter, handle) = reload::Layer::new(filter(config)?);

@@ -345,9 +345,9 @@ impl S3Api {
         let host = router::host_of(uri, headers);
         match target.bucket() {
             Ok(bucket) if virtual_host_bucket(host, &self.options.domains).is_none() => {
-                format!("{scheme}://{host}/{bucket}")
+                [scheme, "://", host, "/", bucket.as_str()].concat()
             }
-            _ => format!("{scheme}://{host}"),
+            _ => [scheme, "://", host].concat(),
         }
     }
 }

@@ -6,7 +6,7 @@ use onggi_cluster::metadata::object::ETag;
 
 /// Returns a tag like `"9bb58f26192e4ba00f01e2e7b136bbd8"`, with the suffix `-N` for an object of N parts.
 pub fn quoted(etag: &ETag) -> String {
-    format!("\"{}\"", bare(etag))
+    ["\"", &bare(etag), "\""].concat()
 }
 
 pub fn bare(etag: &ETag) -> String {

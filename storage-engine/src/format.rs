@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 
-use crate::error::{Context, Error, Result};
+use crate::error::{Error, Result};
 
 #[derive(Default)]
 pub struct Encoder {
@@ -305,7 +305,7 @@ pub trait Record: Sized {
     fn from_bytes(bytes: &[u8]) -> Result<Self> {
         let mut decoder = Decoder::new(bytes);
         let record = Self::decode(&mut decoder)?;
-        decoder.finish().context(format!("read {}", Self::NAME))?;
+        decoder.finish().map_err(unreadable::<Self>)?;
         Ok(record)
     }
 
@@ -316,7 +316,7 @@ pub trait Record: Sized {
     }
 
     fn decode(decoder: &mut Decoder<'_>) -> Result<Self> {
-        let version = decoder.u8().context(format!("read {}", Self::NAME))?;
+        let version = decoder.u8().map_err(unreadable::<Self>)?;
         if !(Self::OLDEST..=Self::VERSION).contains(&version) {
             return Err(Error::corrupt(format!(
                 "read {}: version {version} is not known to this release ({} to {} are)",
@@ -325,8 +325,12 @@ pub trait Record: Sized {
                 Self::VERSION
             )));
         }
-        Self::decode_fields(version, decoder).context(format!("read {}", Self::NAME))
+        Self::decode_fields(version, decoder).map_err(unreadable::<Self>)
     }
+}
+
+fn unreadable<R: Record>(cause: Error) -> Error {
+    Error::new(cause.kind, format!("read {}", R::NAME)).with_source(cause)
 }
 
 #[cfg(test)]

@@ -39,7 +39,7 @@ impl SigningKey {
 
     /// Returns the signature as lower-case hex, as in requests.
     pub fn sign(&self, string_to_sign: &str) -> String {
-        hex::encode(hmac_sha256(&self.0, string_to_sign.as_bytes()))
+        to_hex(&hmac_sha256(&self.0, string_to_sign.as_bytes()))
     }
 }
 
@@ -92,7 +92,15 @@ pub fn mismatch(access_key: &str, string_to_sign: &str, provided: &str) -> S3Err
 }
 
 pub fn sha256_hex(bytes: &[u8]) -> String {
-    hex::encode(Sha256::digest(bytes))
+    to_hex(&Sha256::digest(bytes).into())
+}
+
+/// `hex::encode` goes through characters, which takes longer than the hash.
+fn to_hex(hash: &[u8; 32]) -> String {
+    let mut text = [0; 64];
+    // It fails only if the sizes do not match.
+    let _ = hex::encode_to_slice(hash, &mut text);
+    str::from_utf8(&text).unwrap_or_default().to_owned()
 }
 
 #[expect(clippy::expect_used, reason = "HMAC takes keys of any length: RFC 2104 §2")]
@@ -126,7 +134,9 @@ pub fn canonical_request(
     push_query(&mut out, request, skip_parameter);
     out.push('\n');
     for name in signed_headers {
-        out.extend([name.as_str(), ":", &header_value(request, name), "\n"]);
+        out.extend([name.as_str(), ":"]);
+        push_header_value(&mut out, request, name);
+        out.push('\n');
     }
     out.extend(["\n", &signed_headers.join(";"), "\n", payload_hash]);
     out
@@ -161,23 +171,17 @@ fn push_query(out: &mut String, request: &SignedRequest<'_>, skip: Option<&str>)
     }
 }
 
-/// Returns all values of a header, joined with commas, with white space trimmed and collapsed. Empty if the header is
-/// missing.
-fn header_value(request: &SignedRequest<'_>, name: &str) -> String {
+/// Adds all values of a header, joined with commas, with white space trimmed and collapsed; nothing if it is missing.
+fn push_header_value(out: &mut String, request: &SignedRequest<'_>, name: &str) {
     if name == HOST.as_str() {
-        return host_of(request.uri, request.headers).to_owned();
+        return out.push_str(host_of(request.uri, request.headers));
     }
-    let values: Vec<String> = request
-        .headers
-        .get_all(name)
-        .iter()
-        .map(|value| collapse(&String::from_utf8_lossy(value.as_bytes())))
-        .collect();
-    values.join(",")
-}
-
-fn collapse(value: &str) -> String {
-    value.split_ascii_whitespace().collect::<Vec<_>>().join(" ")
+    for (at, value) in request.headers.get_all(name).iter().enumerate() {
+        out.extend((at > 0).then_some(','));
+        for (at, word) in String::from_utf8_lossy(value.as_bytes()).split_ascii_whitespace().enumerate() {
+            out.extend([if at > 0 { " " } else { "" }, word]);
+        }
+    }
 }
 
 /// Returns the names in `SignedHeaders` in lower case. A repeated name is refused with `code`, because each repetition
@@ -245,7 +249,7 @@ impl ProofV4 {
 }
 
 fn string_to_sign(date_time: &str, scope: &str, canonical_request: &str) -> String {
-    format!("{ALGORITHM}\n{date_time}\n{scope}\n{}", sha256_hex(canonical_request.as_bytes()))
+    [ALGORITHM, date_time, scope, &sha256_hex(canonical_request.as_bytes())].join("\n")
 }
 
 pub(crate) fn require_signed(request: &SignedRequest<'_>, signed_headers: &[String]) -> Result<()> {

@@ -190,7 +190,7 @@ impl Credential {
 
     /// Returns the scope in its signed form.
     pub fn scope(&self) -> String {
-        format!("{}/{}/{}/aws4_request", self.date, self.region, self.service)
+        [&self.date, &self.region, &self.service, "aws4_request"].join("/")
     }
 
     /// Checks that the scope matches this server. `code` differs between header and query.
