@@ -99,7 +99,10 @@ fn with_habits(command: clap::Command) -> clap::Command {
 }
 
 impl Cli {
-    /// Parses the arguments, runs the command and returns the exit code of the process.
+    /// Parses the arguments, runs the command and returns the exit code of the process. It starts the runtime itself: an
+    /// async function would be compiled again in the crate that calls it, with all that it calls.
+    #[tokio::main]
+    #[inline(never)]
     pub async fn main() -> ExitCode {
         let cli =
             match with_habits(Self::command()).try_get_matches().and_then(|matches| Self::from_arg_matches(&matches)) {

@@ -1,8 +1,5 @@
 //! Entry point of the `onggi` binary. The command line is defined in `onggi::cli`.
 
-// The future that starts a node nests types deeper than the compiler's default limit of 128.
-#![recursion_limit = "256"]
-
 use std::process::ExitCode;
 
 use onggi::cli::Cli;
@@ -15,12 +12,7 @@ fn main() -> ExitCode {
         );
         return ExitCode::FAILURE;
     }
-    maker::run_if_asked().unwrap_or_else(run)
-}
-
-#[tokio::main]
-async fn run() -> ExitCode {
-    Cli::main().await
+    maker::run_if_asked().unwrap_or_else(Cli::main)
 }
 
 /// Whether the processor has what `.cargo/config.toml` asks the compiler to use. `is_x86_feature_detected!` would
