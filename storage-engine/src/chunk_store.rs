@@ -28,6 +28,7 @@ use bytes::Bytes;
 use crate::chunk_store::background::Wake;
 use crate::chunk_store::index::Index;
 use crate::chunk_store::index_store::RocksIndexStore;
+use crate::chunk_store::reader::Caching;
 use crate::chunk_store::store::{Store, on_blocking_thread};
 use crate::disk::Health;
 use crate::env::{Environment, spawn_blocking};
@@ -128,9 +129,16 @@ impl ChunkStore {
         self.store.acknowledge(appended)
     }
 
-    /// Returns payload bytes of a range of a chunk, all verified.
+    /// Returns payload bytes of a range of a chunk, all verified. What is cached is read by this thread, at once.
     pub async fn read(&self, chunk: ChunkId, range: Range<u32>) -> Result<Bytes> {
-        self.blocking(move |store| store.read(chunk, range)).await
+        let caching = match self.store.recent_reads.note(chunk, range.start) {
+            Caching::Only => match self.store.read_cached(chunk, range.clone()) {
+                Some(bytes) => return Ok(bytes),
+                None => Caching::Keep,
+            },
+            caching => caching,
+        };
+        self.blocking(move |store| store.read_with(chunk, range, caching)).await
     }
 
     /// Like `read`, but from `start` to the end of the chunk, and past the page cache: repairs read each chunk once.

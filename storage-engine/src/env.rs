@@ -4,6 +4,7 @@
 
 mod blocking;
 mod buffer;
+mod cached;
 mod direct;
 mod fs;
 #[cfg(any(test, feature = "simulation"))]

@@ -181,14 +181,16 @@ impl ColumnFamily {
 
 impl Rocks {
     pub async fn get_async(&self, cf: ColumnFamily, key: &[u8]) -> Result<Option<Bytes>> {
-        match self.inner.database.get(cf, key, ReadTier::BlockCache) {
-            Ok(value) => Ok(value),
-            // The blocking read meets a real error again, and reports it.
-            Err(_) => {
-                let key = Bytes::copy_from_slice(key);
-                self.blocking(move |rocks| rocks.get(cf, &key)).await
-            }
+        if let Some(value) = self.get_in_memory(cf, key) {
+            return Ok(value);
         }
+        let key = Bytes::copy_from_slice(key);
+        self.blocking(move |rocks| rocks.get(cf, &key)).await
+    }
+
+    /// Returns `None` if the answer needs the disk, and after an error, which a blocking read meets again and reports.
+    pub fn get_in_memory(&self, cf: ColumnFamily, key: &[u8]) -> Option<Option<Bytes>> {
+        self.inner.database.get(cf, key, ReadTier::BlockCache).ok()
     }
 
     /// Runs work that may block on a thread for blocking work.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{self, FuturesUnordered};
-use futures::{Stream, StreamExt};
+use futures::{FutureExt, Stream, StreamExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::data::code;
@@ -86,6 +86,7 @@ pub(super) fn read(
                 next: range.start,
                 end: range.end,
                 started: VecDeque::new(),
+                is_cached: false,
             };
             Box::pin(stream::unfold(read, BlobRead::next_piece))
         }
@@ -117,6 +118,8 @@ struct BlobRead {
     end: u64,
     /// The pieces before `next` that the stream has not returned yet.
     started: VecDeque<Piece>,
+    /// The last of them was there at once.
+    is_cached: bool,
 }
 
 struct Piece {
@@ -127,8 +130,9 @@ struct Piece {
 
 impl BlobRead {
     async fn next_piece(mut self) -> Option<(Result<Bytes>, Self)> {
-        // One piece ahead for each data shard, so that all their disks work at the same time.
-        while self.next < self.end && self.started.len() <= usize::from(self.data_shards) && self.start_next() {}
+        // Cached pieces never wait, so other tasks would get no turn.
+        tokio::task::coop::consume_budget().await;
+        while self.next < self.end && self.started.len() <= self.pieces_ahead() && self.start_next() {}
         let result = self.started.pop_front()?.finish().await;
         if result.is_err() {
             // The stream ends after an error.
@@ -138,9 +142,16 @@ impl BlobRead {
         Some((result, self))
     }
 
+    /// One for each data shard, so that all their disks work at the same time. Cached pieces are read when they are needed,
+    /// and so are still in the processor's cache when they are sent.
+    fn pieces_ahead(&self) -> usize {
+        if self.is_cached { 0 } else { self.data_shards.into() }
+    }
+
     /// Returns `false` if there is no memory to read further ahead.
     fn start_next(&mut self) -> bool {
         if self.start_rows() {
+            self.is_cached = false;
             return true;
         }
         let permit = match self.started.len() {
@@ -173,7 +184,11 @@ impl BlobRead {
         self.next += bytes;
         let range = offset as u32..(offset + bytes) as u32;
         let (replicas, (sender, read)) = (self.replicas.clone(), oneshot::channel());
-        tokio::spawn(async move { sender.send(replicas.chunk(chunk, whole, range).await) });
+        let mut reading = Box::pin(async move { sender.send(replicas.chunk(chunk, whole, range).await) });
+        self.is_cached = reading.as_mut().now_or_never().is_some();
+        if !self.is_cached {
+            tokio::spawn(reading);
+        }
         self.started.push_back(Piece { bytes, read, permit });
     }
 

@@ -155,3 +155,25 @@ async fn the_background_gives_room_back_and_stops_when_told() {
     background.await.expect("ends");
     store.close().await.expect("close");
 }
+
+#[tokio::test]
+async fn damage_is_found_in_bytes_that_were_read_from_the_cache_before() {
+    let directory = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).expect("directory");
+    let (store, _) = open(directory.path(), rocks(directory.path()));
+    let (chunk, body) = (blob(1).chunk(0), payload(1, 300_000));
+    let appended = store.append(chunk, vec![body.clone()]).await.expect("append");
+    store.sync(&[appended]).await.expect("sync");
+    for _ in 0..3 {
+        assert_eq!(store.read(chunk, 7..300_000).await.expect("read"), body.slice(7..));
+    }
+    assert_eq!(store.read(chunk, 7..300_001).await.expect_err("beyond the end").kind, ErrorKind::Internal);
+    if store.store.read_cached(chunk, 7..300_000).is_none() {
+        println!("NOT TESTED: the file system has no reads that do not wait");
+    }
+    for extent in std::fs::read_dir(directory.path().join("extents")).expect("lists") {
+        let file = std::fs::File::options().write(true).open(extent.expect("lists").path()).expect("opens");
+        std::os::unix::fs::FileExt::write_all_at(&file, b"damage", 200_000).expect("writes");
+    }
+    assert_eq!(store.read(chunk, 7..300_000).await.expect_err("is damaged").kind, ErrorKind::Corrupt);
+    assert_eq!(store.damaged().len(), 1);
+}

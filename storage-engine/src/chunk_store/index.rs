@@ -101,6 +101,12 @@ impl Index {
         self.find_durable(chunk)
     }
 
+    /// Like `find`, but never waits for the disk. `None` does not mean that the chunk is missing.
+    pub fn find_in_memory(&self, chunk: ChunkId) -> Option<Place> {
+        let pending = lock(&self.pending).get(&chunk).copied();
+        pending.or_else(|| Place::from_bytes(&self.store.get_in_memory(&chunk_key(chunk))?).ok())
+    }
+
     /// Whether the entry of a chunk points at `place`. A newer copy that is not durable yet does not count.
     pub fn points_at(&self, chunk: ChunkId, place: Place) -> Result<bool> {
         Ok(self.find_durable(chunk)? == Some(place))

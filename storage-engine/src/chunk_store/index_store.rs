@@ -20,9 +20,13 @@ pub enum IndexWrite {
 /// Called with each key and value. Returns whether to continue.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
-/// All calls may wait for the disk.
+/// All calls but `get_in_memory` may wait for the disk.
 pub trait IndexStore: Send + Sync {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>>;
+    /// Also returns `None` if the value would have to be read from the disk.
+    fn get_in_memory(&self, _key: &[u8]) -> Option<Bytes> {
+        None
+    }
     /// Visits keys in `from..to` in order until told to stop.
     fn scan(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<()>;
     fn write(&self, batch: Vec<IndexWrite>) -> Result<()>;
@@ -47,6 +51,10 @@ impl RocksIndexStore {
 impl IndexStore for RocksIndexStore {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         self.rocks.get(ColumnFamily::ChunkIndex, key)
+    }
+
+    fn get_in_memory(&self, key: &[u8]) -> Option<Bytes> {
+        self.rocks.get_in_memory(ColumnFamily::ChunkIndex, key)?
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<()> {

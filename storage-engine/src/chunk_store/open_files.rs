@@ -48,6 +48,10 @@ impl OpenFiles {
         Ok(file)
     }
 
+    pub fn get_if_open(&self, extent: ExtentId) -> Option<Arc<dyn DiskFile>> {
+        lock(&self.cache).touch(extent)
+    }
+
     /// Adds the file of an extent that nobody can be removing yet.
     pub fn insert(&self, extent: ExtentId, file: Arc<dyn DiskFile>) {
         let removals = lock(&self.cache).removals;

@@ -19,9 +19,12 @@ use crate::id::{BlobId, ChunkId, mix64};
 /// The garbage collector may move a chunk between the lookup and the opening of the file, but not this often in a row.
 const LOOKUPS_MAX: usize = 4;
 
-/// Whether the bytes of a read are likely to be read again soon.
+/// How a read uses the page cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Caching {
+    /// The bytes are probably there. The read fails if they are not, and so never waits.
+    Only,
+    /// The bytes are likely to be read again soon.
     Keep,
     /// Repair, scrub, recovery and the garbage collector read much, and each byte once.
     Bypass,
@@ -30,32 +33,50 @@ pub enum Caching {
 /// Ranges that are remembered. They have up to 1 MiB each, so more of them would not fit the page cache anyway.
 const RECENT_READS_MAX: usize = 16 * 1024;
 
-/// Remembers which ranges of large bodies were read lately, by a hash. A range takes the slot of an earlier one.
-pub struct RecentReads(Mutex<Vec<u32>>);
+/// Remembers which ranges were read lately, by a hash, and whether they were cached then. A range takes the slot of an
+/// earlier one. First chunks have slots of their own, so that many small bodies do not push out the large ones.
+pub struct RecentReads(Mutex<Vec<(u32, bool)>>);
 
 impl Default for RecentReads {
     fn default() -> Self {
-        Self(Mutex::new(vec![0; RECENT_READS_MAX]))
+        Self(Mutex::new(vec![(0, false); 2 * RECENT_READS_MAX]))
     }
 }
 
 impl RecentReads {
     /// A range is cached when it is read again. Most large bodies are read once, and would push everything else out of
     /// the cache. The first chunk of a body is always cached, and so are all smaller bodies.
-    fn note(&self, chunk: ChunkId, start: u32) -> Caching {
-        if chunk.number() == 0 {
-            return Caching::Keep;
-        }
+    pub fn note(&self, chunk: ChunkId, start: u32) -> Caching {
         let key = mix64(u64::from(crc32fast::hash(chunk.as_bytes())) << 32 | u64::from(start));
-        let tag = (key >> 32) as u32;
-        let before = std::mem::replace(&mut lock(&self.0)[key as usize % RECENT_READS_MAX], tag);
-        if before == tag { Caching::Keep } else { Caching::Bypass }
+        let (tag, is_first) = ((key >> 32) as u32, chunk.number() == 0);
+        let slot = &mut lock(&self.0)[key as usize % RECENT_READS_MAX * 2 + usize::from(is_first)];
+        let caching = match *slot {
+            (known, true) if known == tag => Caching::Only,
+            (known, _) if known == tag || is_first => Caching::Keep,
+            _ => Caching::Bypass,
+        };
+        *slot = (tag, caching != Caching::Bypass);
+        caching
     }
 }
 
 impl Store {
+    /// `caching` is not `Only`.
+    pub fn read_with(&self, chunk: ChunkId, range: Range<u32>, caching: Caching) -> Result<Bytes> {
+        self.read_of_place(chunk, caching, |_| range.clone())
+    }
+
+    #[cfg(test)]
     pub fn read(&self, chunk: ChunkId, range: Range<u32>) -> Result<Bytes> {
-        self.read_of_place(chunk, self.recent_reads.note(chunk, range.start), |_| range.clone())
+        self.read_with(chunk, range, Caching::Keep)
+    }
+
+    /// Does not block. Returns `None` if anything is not in memory, or is wrong: `read` then reports the fault.
+    pub fn read_cached(&self, chunk: ChunkId, range: Range<u32>) -> Option<Bytes> {
+        let place =
+            self.index.find_in_memory(chunk).filter(|place| !range.is_empty() && range.end <= place.payload_bytes)?;
+        let bytes = read_range(&*self.files.get_if_open(place.extent)?, chunk, place, range, Caching::Only).ok()?;
+        Some(self.counted(bytes))
     }
 
     pub fn read_from(&self, chunk: ChunkId, start: u32) -> Result<Bytes> {
@@ -93,17 +114,19 @@ impl Store {
             return Err(Error::new(ErrorKind::Internal, context));
         }
         match read_range(file, chunk, place, range, caching) {
-            Ok(bytes) => {
-                self.counters.reads.add(1);
-                self.counters.read_bytes.add(bytes.len() as u64);
-                Ok(bytes)
-            }
+            Ok(bytes) => Ok(self.counted(bytes)),
             Err(reason) => {
                 self.counters.corrupt_reads.add(1);
                 self.quarantine.add(chunk, reason.to_string());
                 Err(Error::corrupt(format!("read chunk {chunk:?}")).with_source(reason))
             }
         }
+    }
+
+    fn counted(&self, read: Bytes) -> Bytes {
+        self.counters.reads.add(1);
+        self.counters.read_bytes.add(read.len() as u64);
+        read
     }
 }
 
@@ -137,6 +160,8 @@ pub fn read_range(file: &dyn DiskFile, chunk: ChunkId, place: Place, range: Rang
         blocks.flat_map(|(block, checksum)| [IoSliceMut::new(block), IoSliceMut::new(checksum)]).collect();
     let offset = place.offset + block_offset(first);
     match caching {
+        Caching::Only if file.read_cached_at(&mut slices, offset) => {}
+        Caching::Only => return Err(ReadFault::Unreadable(io::ErrorKind::WouldBlock.into())),
         Caching::Keep => file.read_vectored_at(&mut slices, offset)?,
         Caching::Bypass => file.read_once_at(&mut slices, offset)?,
     }
@@ -200,18 +225,19 @@ impl Quarantine {
 
 #[cfg(test)]
 mod tests {
-    use super::Caching::{Bypass, Keep};
+    use super::Caching::{Bypass, Keep, Only};
     use super::{RECENT_READS_MAX, RecentReads};
     use crate::id::{BlobId, OwnerKey};
 
     #[test]
     fn a_large_body_is_cached_once_it_is_read_again() {
         let (reads, blob) = (RecentReads::default(), BlobId::new(OwnerKey(1), 2, 3));
-        assert_eq!(reads.note(blob.chunk(0), 0), Keep);
-        assert_eq!([(); 3].map(|()| reads.note(blob.chunk(1), 0)), [Bypass, Keep, Keep]);
+        assert_eq!([(); 2].map(|()| reads.note(blob.chunk(0), 0)), [Keep, Only]);
+        assert_eq!([(); 4].map(|()| reads.note(blob.chunk(1), 0)), [Bypass, Keep, Only, Only]);
         assert_eq!(reads.note(blob.chunk(1), 1 << 20), Bypass, "another range");
         let long = 2..20 * RECENT_READS_MAX as u32;
         assert!(long.map(|number| reads.note(blob.chunk(number), 0)).all(|caching| caching == Bypass));
+        assert_eq!(reads.note(blob.chunk(0), 0), Only, "first chunks have their own slots");
         assert_eq!(reads.note(blob.chunk(1), 0), Bypass, "it was long ago");
     }
 }

@@ -1,4 +1,4 @@
-//! Disk: the file operations of the engine. They block, so call them on blocking threads only.
+//! Disk: the file operations of the engine. All but `read_cached_at` block, so call them on blocking threads.
 //! A write may be lost, reordered or torn until a `sync_data` that began after it has returned. Tests simulate this.
 
 use std::fs::{File, OpenOptions, TryLockError};
@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use rustix::fs::StatVfsMountFlags;
 
+use crate::env::cached;
 use crate::env::direct::{self, DirectFile};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,6 +51,10 @@ pub trait DiskFile: Send + Sync {
     fn read_once_at(&self, buffers: &mut [IoSliceMut<'_>], offset: u64) -> io::Result<()> {
         self.read_vectored_at(buffers, offset)
     }
+    /// The same without waiting. Returns `false` unless all bytes are in memory.
+    fn read_cached_at(&self, _buffers: &mut [IoSliceMut<'_>], _offset: u64) -> bool {
+        false
+    }
     /// Extends the file to `bytes` in total, and reserves the space, which reads as zeros. Fails with `StorageFull` if
     /// there is none.
     fn allocate(&self, bytes: u64) -> io::Result<()>;
@@ -71,7 +76,7 @@ impl FileSystem for RealDisk {
         let file = OpenOptions::new().read(true).write(writable).create_new(mode == OpenMode::CreateNew).open(path)?;
         // Files that exist already are hardly written to.
         let direct = if mode == OpenMode::CreateNew { DirectFile::open(path) } else { None };
-        Ok(Arc::new(RealFile { file, direct, path: path.into() }))
+        Ok(Arc::new(RealFile { has_cached_reads: cached::prepare(&file), file, direct, path: path.into() }))
     }
 
     fn list(&self, directory: &Path) -> io::Result<Vec<PathBuf>> {
@@ -107,6 +112,7 @@ impl FileSystem for RealDisk {
 
 struct RealFile {
     file: File,
+    has_cached_reads: bool,
     /// For large writes, if the file system allows it.
     direct: Option<DirectFile>,
     /// Direct reads open the file again. That is cheap beside their size, and saves a handle for each open file.
@@ -178,6 +184,10 @@ impl DiskFile for RealFile {
             Some(()) => Ok(()),
             None => self.read_vectored_at(buffers, offset),
         }
+    }
+
+    fn read_cached_at(&self, buffers: &mut [IoSliceMut<'_>], offset: u64) -> bool {
+        self.has_cached_reads && cached::read(&self.file, buffers, offset)
     }
 
     fn allocate(&self, bytes: u64) -> io::Result<()> {
