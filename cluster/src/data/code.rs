@@ -12,6 +12,7 @@ use onggi_storage_engine::env::Buffer;
 const POLYNOMIAL: u8 = 0x1D;
 /// So much of each shard is computed at a time, which stays in the first cache of the processor.
 const BLOCK_BYTES: usize = 2048;
+const PIECE_BYTES_MAX: usize = 1 << 20;
 
 /// The code of new large bodies, as the operator sets it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -68,34 +69,50 @@ pub fn encode(payload: &[Bytes], data: u8, parity: usize) -> Vec<Vec<Bytes>> {
         shards.push(shard);
     }
     let computed = parity_of(&shards, size, parity > 1);
-    shards.extend(computed.into_iter().take(parity).map(|shard| vec![shard.into()]));
+    shards.extend(computed.into_iter().take(parity));
     shards
 }
 
 /// Computes the parity shards block by block, so that each byte comes from memory once.
-fn parity_of(shards: &[Vec<Bytes>], size: usize, has_second: bool) -> [Vec<u8>; 2] {
-    let (mut sum, mut weighted) = (Vec::with_capacity(size), Vec::with_capacity(if has_second { size } else { 0 }));
-    let mut unread: Vec<(&[u8], _)> = shards.iter().rev().map(|shard| (&[][..], shard.iter())).collect();
-    for start in (0..size).step_by(BLOCK_BYTES) {
-        let end = size.min(start + BLOCK_BYTES);
-        sum.resize(end, 0);
-        weighted.resize(if has_second { end } else { 0 }, 0);
-        for (piece, later) in &mut unread {
-            double(weighted.get_mut(start..).unwrap_or_default());
-            let mut at = start;
-            while at < end {
-                if piece.is_empty() {
-                    let Some(next) = later.next() else { break };
-                    *piece = next;
-                }
-                let (now, rest) = piece.split_at(piece.len().min(end - at));
-                add(&mut sum[at..], now);
-                add(weighted.get_mut(at..).unwrap_or_default(), now);
-                (at, *piece) = (at + now.len(), rest);
+fn parity_of(shards: &[Vec<Bytes>], size: usize, has_second: bool) -> [Vec<Bytes>; 2] {
+    let mut parity = [Vec::new(), Vec::new()];
+    let mut unread: Vec<Unread<'_>> = shards.iter().rev().map(|shard| (&[][..], shard.iter())).collect();
+    // Pieces of the same size all fit the buffers that are used again, without a small rest.
+    let piece_bytes = size.div_ceil(size.div_ceil(PIECE_BYTES_MAX).max(1)).max(1);
+    for start in (0..size).step_by(piece_bytes) {
+        let bytes = piece_bytes.min(size - start);
+        let (mut sum, mut weighted) = (Buffer::new(bytes), Buffer::new(if has_second { bytes } else { 0 }));
+        let mut weighted_blocks = weighted.chunks_mut(BLOCK_BYTES);
+        for sum in sum.chunks_mut(BLOCK_BYTES) {
+            next_block(&mut unread, sum, weighted_blocks.next().unwrap_or_default());
+        }
+        parity[0].push(Bytes::from_owner(sum));
+        parity[1].push(Bytes::from_owner(weighted));
+    }
+    parity
+}
+
+/// The rest of a shard: of its current piece, and the later pieces.
+type Unread<'a> = (&'a [u8], std::slice::Iter<'a, Bytes>);
+
+/// `shards` begin with the last one. `weighted` is empty if it is not needed.
+fn next_block(shards: &mut [Unread<'_>], sum: &mut [u8], weighted: &mut [u8]) {
+    sum.fill(0);
+    weighted.fill(0);
+    for (piece, later) in shards {
+        double(weighted);
+        let mut at = 0;
+        while at < sum.len() {
+            if piece.is_empty() {
+                let Some(next) = later.next() else { break };
+                *piece = next;
             }
+            let (now, rest) = piece.split_at(piece.len().min(sum.len() - at));
+            add(&mut sum[at..], now);
+            add(weighted.get_mut(at..).unwrap_or_default(), now);
+            (at, *piece) = (at + now.len(), rest);
         }
     }
-    [sum, weighted]
 }
 
 /// Returns the same columns of the shard `wanted` as `shards` have, each with its number. `None`: there are too few.
@@ -221,8 +238,8 @@ mod tests {
     }
 
     #[test]
-    fn shards_of_several_blocks_are_restored() {
-        let payload: Bytes = (0..8 * BLOCK_BYTES).map(|at| (at * at / 7) as u8).collect();
+    fn shards_of_several_pieces_are_restored() {
+        let payload: Bytes = (0..3 * PIECE_BYTES_MAX + 8 * BLOCK_BYTES).map(|at| (at * at / 7) as u8).collect();
         let shards: Vec<(u8, Bytes)> = (0..).zip(encode(&[payload], 3, 2).iter().map(|shard| joined(shard))).collect();
         for (wanted, shard) in &shards[..2] {
             assert_eq!(restore(&shards[2..], 3, *wanted).as_deref(), Some(&shard[..]));
