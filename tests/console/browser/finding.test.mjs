@@ -132,4 +132,11 @@ test('a file is shared with a person who is found while typing, is told, and edi
   other.isContent()
 })
 
+test('a video that the browser cannot play shows a frame', async () => {
+  await put('/old.avi', execFileSync('ffmpeg', '-loglevel error -f lavfi -i color=red:320x240:d=0.2 -f avi -'.split(' ')))
+  await ana.page.goto(`${node.web}/photos`)
+  await ana.clicks('old.avi')
+  await hasWidth('dialog img', 320)
+})
+
 test('the page complained of nothing', () => ana.isContent())
