@@ -260,7 +260,9 @@ def test_the_name_of_a_transfer_may_be_used_again(dav):
     for name in ("first", "second", None):
         assert dav.status("MKCOL", transfer) == 201
         assert [dav.status("PUT", f"{transfer}/{number}", f"{name} {number};") for number in (1, 2)] == [201, 201]
-        assert dav.status("MOVE", f"{transfer}/.file", Destination=f"{dav.url}/{name}") == 201 if name else dav.status("DELETE", transfer) == 204
+        if name:
+            assert dav.status("MOVE", f"{transfer}/.file", Destination=f"{dav.url}/{name}") == 201
+    assert dav.status("DELETE", transfer) == 204
     assert [dav.drive.get("/first"), dav.drive.get("/second")] == [b"first 1;first 2;", b"second 1;second 2;"]
 
 

@@ -3,7 +3,7 @@
 
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{any, get};
 use axum::{Json, Router};
 use http::StatusCode;
 use serde_json::{Value, json};
@@ -22,7 +22,8 @@ pub fn router() -> Router<DriveApi> {
         .route("/ocs/{version}/cloud/{what}", get(ocs))
         // Without this answer, apps for phones take the network for one that wants a sign-in, and upload nothing.
         .route("/index.php/204", get(async || StatusCode::NO_CONTENT))
-        .merge(shares::router())
+        .route("/ocs/{version}/apps/files_sharing/api/v1/shares", any(shares::answer))
+        .route("/ocs/{version}/apps/files_sharing/api/v1/shares/{number}", any(shares::answer))
 }
 
 async fn status() -> Json<Value> {

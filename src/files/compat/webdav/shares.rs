@@ -4,10 +4,9 @@
 
 use std::collections::HashMap;
 
+use axum::Json;
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse, Response};
-use axum::routing::any;
-use axum::{Json, Router};
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{Method, StatusCode};
 use onggi_cluster::id::LinkId;
@@ -38,14 +37,8 @@ const PAGE: usize = 1000;
 const LISTED_MAX: usize = 10_000;
 const MISSING_SETTINGS: [&str; 5] = ["label", "note", "hideDownload", "sendPasswordByTalk", "attributes"];
 
-pub fn router() -> Router<DriveApi> {
-    Router::new()
-        .route("/ocs/{version}/apps/files_sharing/api/v1/shares", any(answer))
-        .route("/ocs/{version}/apps/files_sharing/api/v1/shares/{number}", any(answer))
-}
-
 #[derive(Deserialize)]
-struct Address {
+pub struct Address {
     version: String,
     number: Option<String>,
 }
@@ -58,7 +51,7 @@ struct Call<'a> {
     fields: HashMap<String, String>,
 }
 
-async fn answer(State(api): State<DriveApi>, Path(address): Path<Address>, request: Request) -> Response {
+pub async fn answer(State(api): State<DriveApi>, Path(address): Path<Address>, request: Request) -> Response {
     let wants_json = request.uri().query().is_some_and(|query| query.split('&').any(|pair| pair == "format=json"))
         || request::text(request.headers(), ACCEPT.as_str()).is_some_and(|accept| accept.contains("application/json"));
     let is_first_version = address.version == "v1.php";
