@@ -9,17 +9,21 @@ use super::client::{DriveClient, Entry, Page, Revision, Revisions};
 use crate::cli::output;
 use crate::services::drive::name;
 
+/// The most that the server sends at once.
+pub const PAGE_ENTRIES: u32 = 2000;
+
 /// Requests all entries of a folder, page by page.
 pub async fn all(client: &DriveClient, path: &str, recursive: bool) -> Result<Vec<Entry>> {
     let path = if path == "/" { "" } else { path };
-    let mut page: Page = client.call("/files/list", &json!({ "path": path, "recursive": recursive })).await?;
+    let mut page: Page =
+        client.call("/files/list", &json!({ "path": path, "recursive": recursive, "limit": PAGE_ENTRIES })).await?;
     let mut listed = Listed::default();
     loop {
         page.entries.into_iter().for_each(|entry| listed.take(entry));
         if !page.has_more {
             return Ok(listed.entries());
         }
-        page = client.call("/files/list/continue", &json!({ "cursor": page.cursor })).await?;
+        page = client.call("/files/list/continue", &json!({ "cursor": page.cursor, "limit": PAGE_ENTRIES })).await?;
     }
 }
 

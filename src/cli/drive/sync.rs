@@ -189,7 +189,12 @@ impl Sync {
             }
             let is_done = outcome.is_settled && outcome.problems.is_empty();
             delay = if is_done { RETRY_MIN } else { (delay * 2).min(RETRY_MAX) };
-            watch.next(&self.client, engine.cursor(), begun.elapsed(), (!is_done).then_some(delay)).await;
+            let at_most = (!is_done).then_some(delay);
+            if watch.next(&self.client, engine.cursor(), begun.elapsed(), at_most).await && outcome.problems.is_empty()
+            {
+                // Otherwise a file that was written to for a while would wait a minute after its last change.
+                delay = RETRY_MIN;
+            }
         }
     }
 

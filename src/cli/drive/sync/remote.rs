@@ -12,9 +12,8 @@ use serde_json::json;
 use super::disk::HIDDEN;
 use super::tree::{Remote, RemoteFile, RemoteItem, Tree, is_below, key, remove_below};
 use crate::cli::drive::client::{DriveClient, Entry, File, Folder, Page, Refused, is_refused};
+use crate::cli::drive::entries::PAGE_ENTRIES;
 use crate::cli::drive::sync::excluded::Excluded;
-
-const PAGE_ENTRIES: u32 = 2000;
 
 pub struct RemoteTree {
     /// ID of the synced folder. Its `path` is empty for the root.

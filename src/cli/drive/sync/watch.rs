@@ -92,13 +92,23 @@ impl Watch {
     }
 
     /// Waits for the next change. `spent` is the duration of the last pass and the minimum delay, so that constant
-    /// changes use at most half of a core. `at_most` limits the wait if there is work left.
-    pub async fn next(&self, client: &DriveClient, cursor: Option<&str>, spent: Duration, at_most: Option<Duration>) {
+    /// changes use at most half of a core. `at_most` limits the wait if there is work left. Returns whether a local
+    /// change has ended the wait.
+    pub async fn next(
+        &self,
+        client: &DriveClient,
+        cursor: Option<&str>,
+        spent: Duration,
+        at_most: Option<Duration>,
+    ) -> bool {
         let interval = if self.is_complete { SCAN_INTERVAL } else { SCAN_INTERVAL_UNWATCHED };
         tokio::select! {
-            () = self.changed.notified() => sleep(spent.clamp(SETTLE, SETTLE_MAX)).await,
-            () = drive_changes(client, cursor) => {}
-            () = sleep(at_most.unwrap_or(interval)) => {}
+            () = self.changed.notified() => {
+                sleep(spent.clamp(SETTLE, SETTLE_MAX)).await;
+                true
+            }
+            () = drive_changes(client, cursor) => false,
+            () = sleep(at_most.unwrap_or(interval)) => false,
         }
     }
 }
