@@ -15,7 +15,7 @@ use crate::services::drive::feed::Item;
 use crate::services::{Error, RESOLVE_ATTEMPTS_MAX, Result};
 
 /// A star is the WebDAV property that Nextcloud's clients call a favourite.
-const STAR: (&str, &str) = ("http://owncloud.org/ns", "favorite");
+pub const STAR: (&str, &str) = ("http://owncloud.org/ns", "favorite");
 
 /// What last happened to an entry.
 pub struct Happened {
@@ -92,6 +92,6 @@ fn is_star(property: &DavProperty) -> bool {
     (property.namespace.as_str(), property.name.as_str()) == STAR
 }
 
-pub fn has_star(record: &DavRecord) -> bool {
+fn has_star(record: &DavRecord) -> bool {
     record.properties.iter().any(|property| is_star(property) && property.content == "1")
 }

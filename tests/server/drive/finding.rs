@@ -1,5 +1,6 @@
 //! Finding files again: activity, stars, and the conditions of a search.
 
+use http::Method;
 use serde_json::{Value, json};
 
 use super::client::{Client, path_of};
@@ -93,6 +94,26 @@ async fn a_star_stays_with_its_entry() {
     assert_eq!(starred().await, ["/b"]);
     ana.call("/files/undelete", json!({ "trashed": deleted["trashed"] })).await.ok();
     assert_eq!(starred().await, ["/g/", "/g/a", "/b"]);
+
+    // Nextcloud's clients call it a favourite.
+    let dav = async |method: &str, name: &str, element: &str, inner: &str| {
+        let body = format!(r#"<{element} xmlns="DAV:" xmlns:oc="http://owncloud.org/ns">{inner}</{element}>"#);
+        let (method, path) =
+            (Method::from_bytes(method.as_bytes()).unwrap(), format!("/remote.php/dav/files/ana/{name}"));
+        ana.send(method, &path, &[], body.into()).await.text().to_owned()
+    };
+    for (name, before, after) in [("b", 1, 0), ("d", 0, 1)] {
+        let found = dav("PROPFIND", name, "propfind", "<prop><oc:favorite/></prop>").await;
+        assert!(found.contains(&format!("<oc:favorite>{before}<")), "{found}");
+        dav(
+            "PROPPATCH",
+            name,
+            "propertyupdate",
+            &format!("<set><prop><oc:favorite>{after}</oc:favorite></prop></set>"),
+        )
+        .await;
+    }
+    assert_eq!(starred().await, ["/g/", "/g/a", "/d"]);
 }
 
 #[tokio::test]

@@ -23,6 +23,7 @@ use crate::files::{file_metadata, request, text_form};
 use crate::percent::segment;
 use crate::s3::timestamp::http_date;
 use crate::services::Error;
+use crate::services::drive::activity::STAR;
 use crate::services::drive::entries::Entry;
 
 pub const FINITE_DEPTH: &str = "propfind_finite_depth";
@@ -124,7 +125,7 @@ pub async fn wanted(body: Body) -> Result<(Option<Vec<Name>>, bool)> {
 pub async fn find(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> Result<Response> {
     let (names, has_values) = wanted(body).await?;
     let wants = |is_it: &dyn Fn(&Name) -> bool| names.as_ref().is_none_or(|names| names.iter().any(is_it));
-    let wants_stored = wants(&|(space, _)| !COMPUTED.contains(&space.as_str()));
+    let wants_stored = wants(&|name| !is_computed(name));
     let wants_locks = wants(&|(_, name)| name == "lockdiscovery");
     let entry = asked.existing(&path).await?;
     let is_deep = match asked.header("depth") {
@@ -162,6 +163,11 @@ pub async fn find(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> 
     Ok(multistatus(Body::from_stream(stream::iter([Ok(first)]).chain(pages).chain(stream::iter([Ok(END.into())])))))
 }
 
+/// A favourite is stored, and is the star of the web page.
+fn is_computed((space, name): &Name) -> bool {
+    COMPUTED.contains(&space.as_str()) && (space.as_str(), name.as_str()) != STAR
+}
+
 fn name_of(node: &Node) -> Name {
     (node.namespace.clone(), node.name.clone())
 }
@@ -185,7 +191,6 @@ pub async fn patch(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) ->
         changes.extend(step.child("prop").iter().flat_map(|prop| &prop.children).map(|node| (node, step.is("set"))));
     }
     let names = distinct_names(changes.iter().map(|(node, _)| *node))?;
-    let is_computed = |(space, _): &Name| COMPUTED.contains(&space.as_str());
     let is_refused = names.iter().any(is_computed);
     let apply = |record: &mut DavRecord| {
         for (node, is_set) in &changes {
@@ -258,7 +263,7 @@ impl Answer {
         let stored_value = |name: &Name| stored.iter().find(|(of, _)| of == name).map(|(_, content)| content.clone());
         let (mut found, mut missing) = (String::new(), String::new());
         for name in self.names.clone().unwrap_or_else(usual) {
-            match self.value(entry, &name).or_else(|| stored_value(&name)) {
+            match stored_value(&name).or_else(|| self.value(entry, &name)) {
                 Some(value) => found += &element(&name, if self.has_values { &value } else { "" }),
                 None if self.names.is_some() => missing += &element(&name, ""),
                 None => {}
