@@ -120,6 +120,9 @@ pub fn steps(disks: &[DiskView], home: HostId, volumes: &[VolumeRecord], code: C
     for shards @ (data_shards, parity) in all.shards(code).into_iter().chain([COPIES]) {
         let width = if shards == COPIES { present.copies } else { usize::from(data_shards) + parity };
         let wanted = (SEATS_PER_DISK * present.usable.len()).div_ceil(width);
+        // Each kind is spread evenly by itself. Otherwise new disks would be in all volumes of a new kind, and full first.
+        present.seats =
+            seats_of(volumes.iter().filter(|volume| (volume.data_shards, volume.parity_shards()) == shards));
         let missing = (first..).take(wanted.saturating_sub(new.get(&shards).copied().unwrap_or(0)));
         let seats: Vec<Vec<NodeId>> = missing.map(|number| present.place(VolumeId(number), width)).collect();
         // Without room for all of them, a later plan creates them. Each command follows the last volume, so there is one.
@@ -152,6 +155,12 @@ pub fn takes_new_blobs(placement: &Placement) -> impl Fn(&VolumeRecord) -> bool 
     }
 }
 
+fn seats_of<'a>(volumes: impl Iterator<Item = &'a VolumeRecord>) -> BTreeMap<NodeId, usize> {
+    let mut seats = BTreeMap::new();
+    volumes.flat_map(|volume| &volume.target).for_each(|node| *seats.entry(*node).or_default() += 1);
+    seats
+}
+
 /// Shards must survive as many losses as the copies that they replace.
 fn is_enough_parity(parity: usize, by_host: bool) -> bool {
     parity + 1 >= if by_host { COPIES_ON_HOSTS } else { COPIES_ON_DISKS }
@@ -167,8 +176,7 @@ impl<'a> Disks<'a> {
         let usable: Vec<&DiskView> = disks.iter().filter(is_usable).collect();
         // On a machine with one working disk, new data has one copy until there is another disk.
         let copies = if by_host { COPIES_ON_HOSTS } else { COPIES_ON_DISKS.min(usable.len()) };
-        let mut seats: BTreeMap<NodeId, usize> = BTreeMap::new();
-        volumes.iter().flat_map(|volume| &volume.target).for_each(|node| *seats.entry(*node).or_default() += 1);
+        let seats = seats_of(volumes.iter());
         let known = disks.iter().map(|disk| (disk.node.node, disk)).collect();
         let usable_units = usable.iter().map(|disk| unit(&disk.node, by_host)).collect::<BTreeSet<Unit>>().len();
         Self { copies: copies.max(1), usable, usable_units, known, by_host, seats }

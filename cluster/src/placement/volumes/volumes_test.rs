@@ -499,7 +499,7 @@ impl Bytes {
 #[test]
 fn a_disk_that_is_added_takes_its_share_of_what_is_stored() {
     for part in [1, 1000] {
-        let mut machines = Machines::new(&[4]);
+        let mut machines = Machines { code: Code::Copies, ..Machines::new(&[4]) };
         machines.settle();
         let size = |number| (10_000_000 + 20_000 * number) / part;
         let mut bytes = Bytes::new(&machines, size, vec![1_000_000_000; 4]);
