@@ -77,7 +77,8 @@ where
                 // A client that is asked for its password may finish this request first. If the response comes earlier,
                 // curl 7 waits for ever unless the stream is reset with it.
                 Some(body) if self.is_anonymous && response.status() == StatusCode::UNAUTHORIZED => {
-                    if !self.is_held_back && body.size_hint().lower() <= LINGER_BYTES_MAX as u64 {
+                    let ends_soon = !self.is_held_back && body.size_hint().lower() <= LINGER_BYTES_MAX as u64;
+                    if ends_soon {
                         linger_on_stream(body).await;
                     }
                 }
