@@ -91,6 +91,7 @@ test('a new folder is entered, and what a program stores there shows after a ref
   await page.waitForSelector('text=Whole bucket: 5 kB keeps versions')
   await page.getByText('late.txt', { exact: true }).click()
   await page.waitForSelector('dialog >> text=s3://photos/inbox/late.txt')
+  await page.waitForSelector(`dialog >> text=${createHash('md5').update('x'.repeat(5000)).digest('hex')}`)
   await page.click('dialog >> [aria-label=Close]')
   await ana.presses('Backspace')
   await ana.sees('note.txt')
@@ -293,7 +294,6 @@ for (const [device, options] of Object.entries({ phone: { viewport: { width: 390
       assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${name} is wider than the screen`)
       await page.screenshot({ path: join(pictures, `${name} on a ${device}.png`) })
     }
-    if (device === 'phone') await page.click('nav >> text=More')
     await page.getByRole('link', { name: 'Buckets' }).click()
     await page.waitForSelector('text=scratch')
     await look('buckets')

@@ -17,7 +17,7 @@ use onggi_cluster::metadata::object::lock::RetentionMode;
 use onggi_cluster::metadata::object::query::{
     After, ListObjects, ListVersions, ListedVersion, ObjectPage, VersionPage,
 };
-use onggi_cluster::metadata::object::{VersionKind, VersionRecord};
+use onggi_cluster::metadata::object::{ObjectRecord, VersionKind, VersionRecord};
 use onggi_cluster::metadata::outcome::Refusal;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -32,8 +32,8 @@ use crate::files::router::DriveApi;
 use crate::files::{file_metadata, text_form};
 use crate::percent::segment;
 use crate::s3::bucket::versioning;
-use crate::s3::guests;
 use crate::s3::router::{Operation, Target};
+use crate::s3::{etag, guests};
 use crate::services::object_service::{CopyOptions, Deletion};
 use crate::services::{BucketName, Error, ObjectKey, ObjectTarget, RESOLVE_ATTEMPTS_MAX};
 
@@ -81,6 +81,8 @@ struct ObjectJson {
     modified: String,
     media_type: String,
     tags: Vec<TagJson>,
+    /// The ETag, the stored headers besides the media type, and the user's metadata, by their names in S3.
+    headers: Vec<TagJson>,
     /// The time until which nobody can delete the version. In the mode `governance`, its owner still can, with S3.
     #[schema(format = DateTime)]
     retained_until: Option<String>,
@@ -107,6 +109,7 @@ impl ObjectJson {
         let given = object.as_ref().and_then(|object| object.headers.content_type.as_deref());
         Self {
             media_type: file_metadata::media_type(given, &key).to_owned(),
+            headers: object.as_ref().map(headers_of).unwrap_or_default(),
             key,
             version: versioning::id_text(record.version, record.is_null),
             latest,
@@ -127,6 +130,20 @@ impl ObjectJson {
             held: record.lock.legal_hold == Some(true),
         }
     }
+}
+
+fn headers_of(ObjectRecord { etag, headers, .. }: &ObjectRecord) -> Vec<TagJson> {
+    let stored = [
+        ("ETag", &Some(etag::bare(etag))),
+        ("Cache-Control", &headers.cache_control),
+        ("Content-Disposition", &headers.content_disposition),
+        ("Content-Encoding", &headers.content_encoding),
+        ("Content-Language", &headers.content_language),
+        ("Expires", &headers.expires),
+    ];
+    let stored = stored.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value.clone()?)));
+    let of_user = headers.user_metadata.iter().map(|(name, value)| (format!("x-amz-meta-{name}"), value.clone()));
+    stored.chain(of_user).map(|(name, value)| TagJson { name, value }).collect()
 }
 
 impl From<ListedVersion> for ObjectJson {

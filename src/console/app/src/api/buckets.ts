@@ -24,6 +24,8 @@ export interface ObjectVersion {
   modified: string
   media_type: string
   tags: { name: string; value: string }[]
+  /** The ETag, stored headers and the user's metadata. */
+  headers: { name: string; value: string }[]
   retained_until: string | null
   retention: 'governance' | 'compliance' | null
   held: boolean

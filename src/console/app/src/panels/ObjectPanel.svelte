@@ -51,6 +51,7 @@
   const details = $derived<[string, string][]>([
     [t('object_address'), `s3://${bucket}/${key}`],
     ...(head.version === 'null' ? [] : [[t('object_version'), head.version] as [string, string]]),
+    ...head.headers.map(({ name, value }): [string, string] => [name, value]),
   ])
 
   void load()
