@@ -1,1 +1,0 @@
-import{F as e,N as t,T as n,X as r,b as i,p as a,q as o,t as s,ut as c,x as l}from"./disclose-version-DmR06zKk.js";var u=e(`<div><!></div>`);function d(e,d){let f=s(d,`tone`,3,`bad`);var p=u(),m=r(p);n(m,()=>d.children),c(p),o(()=>{i(p,1,l(f()),`svelte-z9uuly`),a(p,`role`,f()===`bad`?`alert`:`status`)}),t(e,p)}export{d as t};
