@@ -61,11 +61,11 @@ fn because(status: u16, code: &str) -> (u16, String) {
 async fn a_shared_folder_has_what_roles_allow() {
     let node = Node::start(&[]);
     let (ana, ben) = (Client::of(&node, "ana").await, Client::of(&node, "ben").await);
-    for (path, body) in [("/work/plans/a.txt", "a"), ("/work/secret.txt", "secret"), ("/b.txt", "b")] {
+    for (path, body) in [("/desk/plans/a.txt", "a"), ("/desk/secret.txt", "secret"), ("/b.txt", "b")] {
         ana.put(path, "", body.as_bytes()).await.ok();
     }
     assert_eq!(shared(&ben).await, Vec::<Value>::new());
-    let_in(&ana, "/work/plans", "ben", "viewer").await;
+    let_in(&ana, "/desk/plans", "ben", "viewer").await;
     let member = enter(&ben, "plans").await;
 
     // A viewer.
@@ -77,12 +77,12 @@ async fn a_shared_folder_has_what_roles_allow() {
     assert_eq!(history.error(), because(403, "denied"));
 
     // An editor.
-    let_in(&ana, "/work/plans", "ben", "editor").await;
+    let_in(&ana, "/desk/plans", "ben", "editor").await;
     member.put("/a.txt", "&mode=overwrite", b"by ben").await.ok();
     member.call("create_folder", json!({ "path": "/sub" })).await.ok();
     let moved = member.call("move", json!({ "from": "/a.txt", "to": "/sub/b.txt" })).await.ok();
     assert_eq!(moved["path"], "/sub/b.txt");
-    assert_eq!(ana.get("/work/plans/sub/b.txt").await.body, "by ben");
+    assert_eq!(ana.get("/desk/plans/sub/b.txt").await.body, "by ben");
     let revisions = member.call("list_revisions", json!({ "path": "/sub/b.txt" })).await.ok();
     assert_eq!(
         (&revisions["entries"][0]["author"], &revisions["entries"][0]["device"]),
@@ -98,7 +98,7 @@ async fn a_shared_folder_has_what_roles_allow() {
     assert_eq!(ben.paths("").await, Vec::<String>::new(), "the folder is not in ben's own drive");
 
     // Members keep their access when the folder moves.
-    ana.call("/files/move", json!({ "from": "/work/plans", "to": "/elsewhere/plans 2" })).await.ok();
+    ana.call("/files/move", json!({ "from": "/desk/plans", "to": "/elsewhere/plans 2" })).await.ok();
     assert_eq!(member.get("/sub/b.txt").await.body, "a");
     assert_eq!(shared(&ben).await[0]["name"], "plans 2");
 
@@ -236,11 +236,11 @@ async fn members_hear_of_changes_and_of_nothing_else() {
 async fn a_shared_file_opens_nothing_beside_it() {
     let node = Node::start(&[]);
     let (ana, ben) = (Client::of(&node, "ana").await, Client::of(&node, "ben").await);
-    let first = ana.put("/work/plan.txt", "", b"first").await.ok();
-    let secret = ana.put("/work/secret.txt", "", b"secret").await.ok();
-    ana.put("/work/old.txt", "", b"old").await.ok();
-    ana.call("/files/delete", json!({ "path": "/work/old.txt" })).await.ok();
-    let_in(&ana, "/work/plan.txt", "ben", "viewer").await;
+    let first = ana.put("/desk/plan.txt", "", b"first").await.ok();
+    let secret = ana.put("/desk/secret.txt", "", b"secret").await.ok();
+    ana.put("/desk/old.txt", "", b"old").await.ok();
+    ana.call("/files/delete", json!({ "path": "/desk/old.txt" })).await.ok();
+    let_in(&ana, "/desk/plan.txt", "ben", "viewer").await;
     let listed = ben.call("/shared/list", json!({})).await.ok();
     let file = &listed["files"][0];
     assert_eq!(
@@ -251,7 +251,7 @@ async fn a_shared_file_opens_nothing_beside_it() {
     assert_eq!(member.get("/plan.txt").await.body, "first");
     assert_eq!(member.put("/plan.txt", "&mode=overwrite", b"x").await.error(), because(403, "denied"));
 
-    let_in(&ana, "/work/plan.txt", "ben", "editor").await;
+    let_in(&ana, "/desk/plan.txt", "ben", "editor").await;
     assert_eq!(member.put("/plan.txt", "&mode=overwrite", b"second").await.ok()["path"], "/plan.txt");
     member.call("restore", json!({ "path": "/plan.txt", "rev": first["rev"] })).await.ok();
     let in_pieces = async |argument| {
@@ -280,9 +280,9 @@ async fn a_shared_file_opens_nothing_beside_it() {
         assert_eq!(member.call(operation, argument).await.error().0, status, "{operation}");
     }
     assert_eq!(member.call("search", json!({ "query": "txt" })).await.ok()["entries"], json!([]));
-    assert_eq!(ana.paths("").await, ["/work/", "/work/plan.txt", "/work/secret.txt"]);
+    assert_eq!(ana.paths("").await, ["/desk/", "/desk/plan.txt", "/desk/secret.txt"]);
 
-    ana.call("/files/move", json!({ "from": "/work/plan.txt", "to": "/done.txt" })).await.ok();
+    ana.call("/files/move", json!({ "from": "/desk/plan.txt", "to": "/done.txt" })).await.ok();
     assert_eq!(member.get("/done.txt").await.body, "third");
     ana.call("/files/delete", json!({ "path": "/done.txt" })).await.ok();
     assert_eq!(member.get("/done.txt").await.error(), because(404, "not_found"));
