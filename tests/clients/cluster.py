@@ -29,6 +29,7 @@ class Member:
         self.s3_port, self.web_port, peer_port = free_ports(3)
         self.peer_address = f"127.0.0.1:{peer_port}"
         self.more_data_dirs: list[Path] = []
+        self.settings: list[str] = []
         self.process = None
 
     def start(self, invitation: dict | None = None) -> None:
@@ -47,6 +48,8 @@ class Member:
         ]
         for data_dir in self.more_data_dirs:
             command += ["--data-dir", str(data_dir)]
+        for setting in self.settings:
+            command += ["--set", setting]
         environment = self._environment()
         if invitation:
             command += ["--join", invitation["join"]]

@@ -39,6 +39,10 @@ class DriveUser:
 
 def sign_up(binary: Path, server: Server, name: str) -> DriveUser:
     administer(binary, server, "user", "create", name, "--password-stdin", input=PASSWORD)
+    return sign_in(server, name)
+
+
+def sign_in(server: Server, name: str) -> DriveUser:
     form = {"grant_type": "password", "username": name, "password": PASSWORD, "device": "tests"}
     context = ssl.create_default_context(cafile=str(server.endpoint.ca_file))
     request = urllib.request.Request(f"{server.web}/oauth2/token", data=urllib.parse.urlencode(form).encode())

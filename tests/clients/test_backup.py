@@ -20,13 +20,14 @@ import requests
 from drive_pair import Drive
 from drive_user import administer, endpoint_of, sign_up
 from payload import KIB, MIB, payload
+from released import ROOT_KEY, look
 from server import Server
 from test_encryption import KEY, sse_c
 from test_iam import code_of
 from test_iam_limits import enable_versioning
 from test_import import TOMORROW, contents
 from test_named_keys import BINARY, manage, start, under
-from test_released import RELEASES, ROOT_KEY, look
+from test_released import RELEASES
 from test_replication import wait_until
 
 CANARY = b"a canary in the jar. "

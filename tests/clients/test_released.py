@@ -1,11 +1,11 @@
 """This version opens all data that a released version stored.
 
-`tests/released/COMMIT` has data directories of a node of that commit, one after a normal stop and one after a kill, and
+`tests/released/0d1ef5e` has data directories of a node of that commit, one after a normal stop and one after a kill, and
 `found.json`, everything that an S3 client saw in them. Files of the drive are included as versions in its bucket.
 Its folders `disks` and `cluster` have one machine with three disks and three machines, both killed, with several users.
+Later releases have a folder `shards`, which `released.py` wrote.
 """
 
-import hashlib
 import json
 import os
 import shutil
@@ -16,22 +16,13 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from botocore.exceptions import ClientError
 
 from cluster import MOVE_SECONDS_MAX, Member
 from endpoint import Endpoint
+from released import ROOT_KEY, look, look_everywhere, machine_in
 from server import Server
 
 RELEASES = Path(__file__).resolve().parent.parent / "released"
-ROOT_KEY = {"access_key": "TESTACCESSKEY000001", "secret_key": "testsecrettestsecrettestsecret0001"}
-SETTINGS = {
-    "get_bucket_versioning": "Status",
-    "get_bucket_policy": "Policy",
-    "get_bucket_tagging": "TagSet",
-    "get_bucket_cors": "CORSRules",
-    "get_bucket_lifecycle_configuration": "Rules",
-    "get_object_lock_configuration": "ObjectLockConfiguration",
-}
 
 
 @pytest.mark.parametrize("archive", sorted(RELEASES.glob("*/*.tar.xz")), ids=lambda path: f"{path.parent.name}-{path.name[:-7]}")
@@ -90,6 +81,19 @@ def test_a_cluster_of_a_release_gets_volumes_and_survives_the_loss_of_a_machine(
     check(members[1], users)
 
 
+@pytest.mark.parametrize("folder", sorted(RELEASES.glob("*/shards")), ids=lambda path: path.parent.name)
+def test_shards_keys_and_shares_of_a_release_open_also_without_one_disk(folder, members, tmp_path):
+    recorded = unpack(folder, tmp_path)
+    machine = machine_in(Path(os.environ["ONGGI_BIN"]), tmp_path)
+    members.append(machine)
+    machine.start()
+    assert look_everywhere(machine, recorded["keys"]) == recorded["found"]
+    machine.kill()
+    shutil.rmtree(machine.more_data_dirs[-1])
+    machine.start()
+    assert look_everywhere(machine, recorded["keys"]) == recorded["found"]
+
+
 def unpack(folder, target):
     with tarfile.open(folder / "killed.tar.xz") as packed:
         packed.extractall(target, filter="data")
@@ -111,38 +115,3 @@ def wait_until_safe(members, may_fail):
             return
         assert time.monotonic() < deadline, f"{safety}\n{member.log_tail()}"
         time.sleep(0.5)
-
-
-def look(s3):
-    return {bucket["Name"]: look_into(s3, bucket["Name"]) for bucket in s3.list_buckets()["Buckets"]}
-
-
-def look_into(s3, bucket):
-    found = {call: setting(getattr(s3, call), bucket, member) for call, member in SETTINGS.items()}
-    for page in s3.get_paginator("list_object_versions").paginate(Bucket=bucket):
-        for marker in page.get("DeleteMarkers", []):
-            found[f"{marker['Key']}?{marker['VersionId']}"] = ["deleted", marker["IsLatest"], marker["LastModified"].isoformat()]
-        for version in page.get("Versions", []):
-            place = {"Bucket": bucket, "Key": version["Key"], "VersionId": version["VersionId"]}
-            got = s3.get_object(**place)
-            found[f"{version['Key']}?{version['VersionId']}"] = [
-                hashlib.sha256(got["Body"].read()).hexdigest(),
-                version["IsLatest"],
-                version["LastModified"].isoformat(),
-                version["ETag"],
-                got["ContentType"],
-                got["Metadata"],
-                got.get("ObjectLockLegalHoldStatus"),
-                s3.get_object_tagging(**place)["TagSet"],
-            ]
-    for upload in s3.list_multipart_uploads(Bucket=bucket).get("Uploads", []):
-        parts = s3.list_parts(Bucket=bucket, Key=upload["Key"], UploadId=upload["UploadId"])["Parts"]
-        found[f"upload of {upload['Key']}"] = [[part["PartNumber"], part["ETag"], part["Size"]] for part in parts]
-    return found
-
-
-def setting(call, bucket, member):
-    try:
-        return call(Bucket=bucket).get(member)
-    except ClientError as error:
-        return error.response["Error"]["Code"]
