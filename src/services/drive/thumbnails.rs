@@ -37,6 +37,7 @@ use crate::services::drive::thumbnails::maker::Source;
 const SOURCE_BYTES_MAX: u64 = 128 << 20;
 /// Of a video only the beginning is read, and the end, where many have their index.
 const VIDEO_END_BYTES: u64 = 16 << 20;
+const HEIF_EDGE_MIN: u32 = 1440;
 /// Requests that wait or are at work, for the files of one owner and of all.
 const WAITING_OF_OWNER_MAX: usize = 32;
 const WAITING_MAX: usize = 128;
@@ -129,12 +130,16 @@ impl Thumbnails {
         if let Some(kept) = self.0.kept.get(&key) {
             return kept.map_err(ThumbnailError::Impossible);
         }
-        let missing = ThumbnailError::Impossible("the server lacks the program for its type (pdftoppm, ffmpeg)");
+        let missing = "the server lacks the program for its type (heif-thumbnailer, pdftoppm, ffmpeg)";
+        let missing = ThumbnailError::Impossible(missing);
         let program = source.program().map(|name| installed(name).ok_or(missing)).transpose()?;
         let of_owner = self.queue_of(owner)?;
         let making = async {
             let _turn = (of_owner.acquire().await, self.0.running.acquire().await);
             let input = copy_in_memory(drive, file, source).await?;
+            if source == Source::Heif {
+                return of_heif(input, edge, program).await;
+            }
             let made = make(input.try_clone()?, source, edge, program).await?;
             // The crate does not know all colour models of TIFF, such as YCbCr.
             let is_other_tiff = made.is_err() && media_type == "image/tiff";
@@ -189,6 +194,17 @@ async fn copy_in_memory(drive: &DriveService, file: &StoredFile, source: Source)
         }
     }
     Ok(copy)
+}
+
+/// The program writes a PNG, which is heavy for a photo, and drops pixels to shrink it. So that is done again.
+async fn of_heif(input: File, edge: u32, program: Option<PathBuf>) -> Result<Kept, ThumbnailError> {
+    let png = match make(input, Source::Heif, edge.max(HEIF_EDGE_MIN), program).await? {
+        Ok(png) => png,
+        Err(why) => return Ok(Err(why)),
+    };
+    let input = file_in_memory()?;
+    input.write_all_at(&png, 0)?;
+    make(input, Source::Picture, edge, None).await
 }
 
 async fn make(input: File, source: Source, edge: u32, program: Option<PathBuf>) -> Result<Kept, ThumbnailError> {

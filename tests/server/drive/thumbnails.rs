@@ -5,6 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::Method;
 use image::{DynamicImage, GenericImageView, ImageFormat, Rgb, RgbImage, Rgba, RgbaImage};
@@ -178,6 +180,32 @@ async fn pdfs_and_videos_show_their_beginning() {
     let playlist = format!("#EXTM3U\n#EXT-X-TARGETDURATION:9\n#EXTINF:9,\nfile:{}\n#EXT-X-ENDLIST\n", film.display());
     ana.put("/list.mp4", "", playlist.as_bytes()).await.ok();
     assert_eq!(get(&ana, "/files/thumbnail?path=/list.mp4").await.error(), (409, "no_thumbnail".into()));
+}
+
+/// `flag` of 600 pixels, as `heif-enc` writes it.
+const HEIC: &str = "\
+    AAAAHGZ0eXBoZWljAAAAAG1pZjFoZWljbWlhZgAAAURtZXRhAAAAAAAAACFoZGxyAAAAAAAAAABwaWN0AAAAAAAAAAAAAAAAAAAAAA5waXRtAA\
+    AAAAABAAAAImlsb2MAAAAAREAAAQABAAAAAAFoAAEAAAAAAAAAlQAAACNpaW5mAAAAAAABAAAAFWluZmUCAAAAAAEAAGh2YzEAAAAAxGlwcnAA\
+    AACmaXBjbwAAAHpodmNDAQNwAAAAAAAAAAAAP/AA/P34+AAADwMgAAEAGEABDAH//wNwAAADAJAAAAMAAAMAP7oCQCEAAQAtQgEBA3AAAAMAkA\
+    AAAwAAAwA/oASyATH3lupJKa5uBAQMCAAAAwAIAAADAAhAIgABAAdEAcFysGJAAAAAFGlzcGUAAAAAAAACWAAAASwAAAAQcGl4aQAAAAADCAgI\
+    AAAAFmlwbWEAAAAAAAAAAQABA4ECgwAAAJ1tZGF0AAAAkSgBrxkp4JIgOvd8hTf/+KGH/mta/6/BXis/yxso86gD2NyjbWgMS7RP00g8tR33Ai\
+    4ii2qhu7C9yu2rGhPao+iAZg/Rhme9AAAqYKa3OoB6hWiNgHAAAAMAAAMADbiTBajgAEn8QAAAAwAAAwD1gIcAAAMAOrmgAAADAAAIKAAAAwAA\
+    AwAVEfgAAAMAAAMAJqA=";
+
+#[tokio::test]
+async fn a_photo_of_an_iphone_becomes_a_jpeg() {
+    let node = Node::start(&[]);
+    let ana = Client::of(&node, "ana").await;
+    let photo = STANDARD.decode(HEIC).unwrap();
+    ana.put("/a.HEIC", "", &photo).await.ok();
+    let answer = get(&ana, "/files/thumbnail?path=/a.HEIC").await;
+    if lacks_landlock(&answer) {
+        return;
+    }
+    assert_eq!((seen(&answer).as_str(), answer.header("content-type")), ("480x240 red blue", "image/jpeg"));
+    assert_eq!(seen(&get(&ana, "/files/thumbnail?path=/a.HEIC&size=large").await), "600x300 red blue");
+    ana.put("/cut.heic", "", &photo[..200]).await.ok();
+    assert_eq!(get(&ana, "/files/thumbnail?path=/cut.heic").await.error(), (409, "no_thumbnail".into()));
 }
 
 /// A script stands in for `pdftoppm`, and reports what it can do.

@@ -53,6 +53,7 @@ const VIDEO_FORMATS: &str = "mov,matroska,avi,mpegts,mpeg,ogg,flv,asf,tiff_pipe"
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Source {
     Picture,
+    Heif,
     Pdf,
     Video,
 }
@@ -61,6 +62,7 @@ impl Source {
     pub(super) fn of(media_type: &str) -> Option<Self> {
         match media_type.split(';').next()?.trim().to_ascii_lowercase().split_once('/')? {
             ("image", "jpeg" | "png" | "gif" | "webp" | "tiff" | "bmp") => Some(Self::Picture),
+            ("image", "heic" | "heif" | "avif") => Some(Self::Heif),
             ("application", "pdf") => Some(Self::Pdf),
             ("video", _) => Some(Self::Video),
             _ => None,
@@ -74,6 +76,7 @@ impl Source {
     pub(super) fn program(self) -> Option<&'static str> {
         match self {
             Self::Picture => None,
+            Self::Heif => Some("heif-thumbnailer"),
             Self::Pdf => Some("pdftoppm"),
             Self::Video => Some("ffmpeg"),
         }
@@ -88,7 +91,8 @@ pub fn run_if_asked() -> Option<ExitCode> {
         return None;
     }
     let name = arguments.next()?;
-    let source = [Source::Picture, Source::Pdf, Source::Video].into_iter().find(|source| name == source.name())?;
+    let source =
+        [Source::Picture, Source::Heif, Source::Pdf, Source::Video].into_iter().find(|source| name == source.name())?;
     let edge = arguments.next()?.to_str()?.parse().ok()?;
     Some(run(source, edge, arguments.next().map(PathBuf::from)).unwrap_or_else(|error| {
         let _ = writeln!(io::stderr(), "onggi: {error:#}");
@@ -123,6 +127,7 @@ fn arguments(source: Source, edge: u32) -> String {
              -vf scale=iw*sar:ih,scale='min({edge},iw)':'min({edge},ih)':force_original_aspect_ratio=decrease,thumbnail=15 \
              -frames:v 1 -threads 1 -c:v mjpeg -q:v 5 -pix_fmt yuvj420p -f image2pipe pipe:1"
         ),
+        Source::Heif => format!("-p -s {edge} /proc/self/fd/0 /proc/self/fd/1"),
         Source::Pdf | Source::Picture => format!("-f 1 -l 1 -singlefile -cropbox -jpeg -scale-to {edge} -"),
     }
 }
