@@ -30,7 +30,7 @@ pub struct DriveArguments {
     /// Print JSON instead of tables, and errors as one line of JSON on standard error
     #[arg(long, global = true)]
     pub json: bool,
-    /// Work in a folder that another user shares with you, named as `shared` lists it. All paths are relative to it
+    /// Work in a folder or file that another user shares with you, named as `shared` lists it. All paths are relative to it
     #[arg(long = "in", global = true, value_name = "OWNER/FOLDER")]
     shared_folder: Option<String>,
     #[command(subcommand)]
@@ -89,9 +89,9 @@ enum SignedIn {
     },
     /// Share a file or folder by link, or share a folder with another user
     Share(sharing::ShareArguments),
-    /// List the folders that other users share with you
+    /// List the folders and files that other users share with you
     Shared,
-    /// List the users that a folder is shared with
+    /// List the users that a folder or file is shared with
     Members { path: String },
     /// List share links of a file or folder, or all of them
     Links { path: Option<String> },

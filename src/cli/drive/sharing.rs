@@ -14,7 +14,7 @@ use crate::cli::{output, password};
 pub struct ShareArguments {
     /// File or folder in the drive
     path: String,
-    /// Share the folder with this user, instead of creating a link
+    /// Share it with this user, instead of creating a link
     #[arg(long, value_name = "USER", conflicts_with_all = ["expires", "password", "password_stdin", "max_downloads"])]
     with: Option<String>,
     /// Permission: for links, view, edit, or drop (upload only); for users, viewer or editor
@@ -111,6 +111,9 @@ pub async fn revoke_link(client: &DriveClient, id: &str, json: bool) -> Result<(
 #[derive(Deserialize)]
 struct SharedFolders {
     folders: Vec<SharedFolder>,
+    /// Older servers share no single files.
+    #[serde(default)]
+    files: Vec<SharedFolder>,
 }
 
 #[derive(Deserialize, Serialize)]
@@ -120,6 +123,15 @@ struct SharedFolder {
     owner: String,
     role: String,
     since: String,
+    /// `folder` or `file`.
+    #[serde(rename = "type", skip_deserializing)]
+    kind: &'static str,
+}
+
+async fn shared_with_me(client: &DriveClient) -> Result<Vec<SharedFolder>> {
+    let SharedFolders { folders, files } = client.call("/shared/list", &json!({})).await?;
+    let of_kind = |all: Vec<SharedFolder>, kind| all.into_iter().map(move |shared| SharedFolder { kind, ..shared });
+    Ok(of_kind(folders, "folder").chain(of_kind(files, "file")).collect())
 }
 
 /// Shares a folder with a user. `role` is "viewer" or "editor".
@@ -146,33 +158,33 @@ pub async fn list_members(client: &DriveClient, path: &str, json: bool) -> Resul
 
 pub async fn remove_member(client: &DriveClient, path: &str, user: &str, json: bool) -> Result<()> {
     let _: Value = client.call("/members/remove", &json!({ "path": path, "user": user })).await?;
-    output::done(json, &format!("{user} was removed from the folder"))
+    output::done(json, &format!("{user} has no access to {path} any more"))
 }
 
-/// Lists the folders that other users share with this one.
+/// Lists the folders and files that other users share with this one.
 pub async fn shared(client: &DriveClient, json: bool) -> Result<()> {
-    let SharedFolders { folders } = client.call("/shared/list", &json!({})).await?;
+    let folders = shared_with_me(client).await?;
     if json {
         return output::print_json(&folders);
     }
     let row = |folder: &SharedFolder| {
         let name = format!("{}/{}", folder.owner, folder.name);
-        vec![name, folder.role.clone(), folder.since.clone(), folder.root.clone()]
+        vec![name, folder.kind.to_owned(), folder.role.clone(), folder.since.clone(), folder.root.clone()]
     };
     let rows: Vec<_> = folders.iter().map(row).collect();
-    print!("{}", output::table(&["FOLDER", "ROLE", "SINCE", "ROOT"], &rows));
+    print!("{}", output::table(&["NAME", "TYPE", "ROLE", "SINCE", "ROOT"], &rows));
     Ok(())
 }
 
-/// Returns the root ID of a shared folder. `folder` is `OWNER/NAME`, as listed by `shared`, or the root ID itself.
+/// Returns the root ID of a shared folder or file. `folder` is `OWNER/NAME`, as listed by `shared`, or the root ID itself.
 pub async fn root_of(client: &DriveClient, folder: &str) -> Result<String> {
-    let SharedFolders { folders } = client.call("/shared/list", &json!({})).await?;
+    let folders = shared_with_me(client).await?;
     let is_named =
         |shared: &&SharedFolder| shared.root == folder || format!("{}/{}", shared.owner, shared.name) == folder;
     let named: Vec<&SharedFolder> = folders.iter().filter(is_named).collect();
     match named[..] {
         [one] => Ok(one.root.clone()),
-        [] => bail!("no folder `{folder}` is shared with you: run `onggi drive shared` to list the folders that are"),
+        [] => bail!("no folder or file `{folder}` is shared with you: run `onggi drive shared` to list what is"),
         _ => bail!("`{folder}` is ambiguous: use the ROOT that `onggi drive shared` shows instead"),
     }
 }

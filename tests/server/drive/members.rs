@@ -323,4 +323,10 @@ async fn a_shared_folder_from_a_terminal() {
     assert!(std::fs::read(ben.at("back/new/big.bin")).unwrap() == bytes);
     run(&ana, &["unshare", "/Photos", "--with", "ben"]);
     assert!(!run(&ben, &["shared"]).contains("Photos"));
+
+    run(&ana, &["share", "/Photos/new/big.bin", "--with", "ben"]);
+    let shared: Value = serde_json::from_str(&run(&ben, &["shared"])).unwrap();
+    assert_eq!((&shared[0]["type"], &shared[0]["name"]), (&json!("file"), &json!("big.bin")));
+    run(&ben, &["--in", "ana/big.bin", "get", "/big.bin", "--to", ben.at("back").to_str().unwrap()]);
+    assert!(std::fs::read(ben.at("back/big.bin")).unwrap() == bytes);
 }
