@@ -1,17 +1,41 @@
-//! systemd finds no fault in the documented service unit.
+//! systemd finds no fault in the documented service units, and the command of the one for users works.
 
-use std::process::Command;
+use std::process::{Command, Stdio};
 
-use crate::node::onggi;
+use crate::drive::client::Client;
+use crate::node::{Node, onggi};
+use crate::sync::machine::{Machine, Running};
+use crate::until::until;
 
 const UNIT: &str = include_str!("../../docs/operate/examples/onggi.service");
+const SYNC_UNIT: &str = include_str!("../../docs/operate/examples/onggi-drive-sync.service");
 const DOCUMENTED_BINARY: &str = "/usr/bin/onggi";
 
 #[test]
-fn systemd_has_nothing_to_say_about_the_unit() {
+fn systemd_has_nothing_to_say_about_the_units() {
+    [UNIT, SYNC_UNIT].into_iter().for_each(check);
+}
+
+#[tokio::test]
+async fn the_command_of_the_users_unit_syncs_a_new_home() {
+    let node = Node::start(&[]);
+    let ana = Client::of(&node, "ana").await;
+    ana.put("/a.txt", "", b"a").await.ok();
+    let (machine, home) = (Machine::of(&node, "ana", "laptop"), tempfile::tempdir().unwrap());
+    std::fs::create_dir(home.path().join(".config")).unwrap();
+    std::fs::rename(machine.home(), home.path().join(".config/onggi-drive")).unwrap();
+    let line = SYNC_UNIT.lines().find_map(|line| line.strip_prefix("ExecStart=")).unwrap();
+    let mut command = onggi();
+    command.args(line.split(' ').skip(1).map(|word| word.replace("%h", home.path().to_str().unwrap())));
+    command.env("HOME", home.path()).env_remove("XDG_CONFIG_HOME").stdout(Stdio::null());
+    let _running = Running(command.spawn().unwrap());
+    until("the file arrives", async || home.path().join("Drive/a.txt").exists()).await;
+}
+
+fn check(unit: &str) {
     let binary = onggi().get_program().to_str().unwrap().to_owned();
-    assert!(UNIT.contains(DOCUMENTED_BINARY));
-    let unit = UNIT.replace(DOCUMENTED_BINARY, &binary);
+    assert!(unit.contains(DOCUMENTED_BINARY));
+    let unit = unit.replace(DOCUMENTED_BINARY, &binary);
     let Some(found) = complaints(&unit) else {
         println!("NOT TESTED: the systemd unit (systemd-analyze is in Debian's package systemd)");
         return;

@@ -93,6 +93,33 @@ async fn what_is_stored_of_a_file_is_what_it_held_at_one_moment() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sync_stores_no_mixture_of_a_file_that_is_being_written() {
+    let node = Node::start(&[]);
+    let ana = Client::of(&node, "ana").await;
+    let machine = Machine::of(&node, "ana", "laptop");
+    let file = File::create(machine.at("machine.img")).unwrap();
+    file.set_len(BYTES).unwrap();
+    // Sync waits a minute for a file to come to rest, so the writing ends earlier.
+    let done = run_while(&machine, &["sync", machine.dir().to_str().unwrap(), "/Docs", "--once"], |number| {
+        if number <= 1000 {
+            file.write_all_at(&number.to_be_bytes(), 0).unwrap();
+            file.write_all_at(&number.to_be_bytes(), BYTES - 8).unwrap();
+        }
+        std::thread::sleep(Duration::from_millis(1));
+    });
+    assert_eq!(done.error, Value::Null);
+    machine.sync();
+    assert!(ana.get("/Docs/machine.img").await.body == machine.read("machine.img"), "at rest, it is stored");
+    let history = ana.call("/files/list_revisions", json!({ "path": "/Docs/machine.img" })).await.ok();
+    for revision in history["entries"].as_array().unwrap() {
+        let stored =
+            ana.call("/files/download", json!({ "path": "/Docs/machine.img", "rev": revision["rev"] })).await.body;
+        let number = |at: usize| u64::from_be_bytes(stored[at..at + 8].try_into().unwrap());
+        assert!(number(0).abs_diff(number(stored.len() - 8)) <= 1, "these contents never existed");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_download_has_its_own_date_and_replaces_nothing_unasked() {
     let node = Node::start(&[]);
     let ana = Client::of(&node, "ana").await;

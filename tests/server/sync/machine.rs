@@ -122,7 +122,7 @@ impl Machine {
 }
 
 /// A sync that runs until this is dropped, and is then killed without time to clean up.
-pub struct Running(Child);
+pub struct Running(pub Child);
 
 impl Drop for Running {
     fn drop(&mut self) {
