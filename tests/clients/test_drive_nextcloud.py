@@ -1,4 +1,4 @@
-"""The sync clients of Nextcloud and ownCloud, and the requests of their apps for trash, versions and links."""
+"""The sync clients of Nextcloud and ownCloud, and the requests of their apps for trash, versions and shares."""
 
 import os
 import re
@@ -188,7 +188,7 @@ def test_links(dav):
         return answer.json()["ocs"]["data"] if answer.ok else answer.status_code
 
     assert dav.status("POST", shares, {"path": "/f", "shareType": 3}) == 403, "a form of another site makes no link"
-    assert [call("POST", path="/f", shareType=0, shareWith="bob"), call("POST", path="/none", shareType=3)] == [501, 404]
+    assert [call("POST", path="/f", shareType=1, shareWith="staff"), call("POST", path="/none", shareType=3)] == [501, 404]
     link = call("POST", path="/f/a.txt", shareType=3, expireDate="2099-01-02")
     assert (link["expiration"], link["permissions"], int(link["id"]) < 1 << 31) == ("2099-01-02 00:00:00", 1, True)
     assert visitor.get(f"{link['url']}/download").content == b"shared"
@@ -202,3 +202,36 @@ def test_links(dav):
     assert call("PUT", one, password="a secret word", expireDate="", note="", permissions=17)["expiration"] is None
     assert visitor.get(f"{link['url']}/download").status_code == 401
     assert [call("DELETE", one), call("DELETE", one), visitor.get(f"{link['url']}/download").status_code] == [[], 404, 404]
+
+
+def test_people(dav):
+    api, other = f"{dav.server.web}/ocs/v2.php/apps/files_sharing/api/v1", Dav(dav.server, "people-friend")
+    dav.drive.put("/f/a.txt", b"shared")
+
+    def call(method, rest="/shares", **fields):
+        answer = dav.ask(method, api + rest, fields, OCS_APIRequest="true", Accept="application/json")
+        return answer.json()["ocs"]["data"] if answer.ok else answer.status_code
+
+    def roles():
+        shared = browser(other.user).post(f"{dav.server.web}/shared/list", auth=(other.user.name, other.password)).json()
+        return [(one["name"], one["role"]) for one in shared["folders"] + shared["files"]]
+
+    name = other.user.name
+    found = [{"label": name, "value": {"shareType": 0, "shareWith": name}}]
+    assert call("GET", f"/sharees?search={name[:-2]}&itemType=file&page=1")["users"] == found
+    assert call("GET", f"/sharees?search={name}")["exact"]["users"] == found
+    asked = {"path": "/f", "shareType": 0, "shareWith": name}
+    refused = ({"shareWith": "nobody"}, {"expireDate": "2099-01-02"}, {"permissions": 7})
+    assert ([call("POST", **asked | more) for more in refused], roles()) == ([404, 501, 501], [])
+
+    folder, file = call("POST", **asked), call("POST", **asked | {"path": "/f/a.txt", "permissions": 19})
+    assert (folder["share_with"], folder["permissions"], file["permissions"]) == (name, 1, 3)
+    assert roles() == [("f", "viewer"), ("a.txt", "editor")]
+    queries = ("?path=/f", "?path=/f&subfiles=true", "", f"/{file['id']}")
+    assert [call("GET", f"/shares{query}") for query in queries] == [[folder], [file], [folder, file], [file]]
+    wanted = '<propfind xmlns="DAV:"><prop><share-types xmlns="http://owncloud.org/ns"/></prop></propfind>'
+    assert dav.ask("PROPFIND", "/f", wanted, Depth="1").text.count("<oc:share-type>0<") == 2
+    assert other.status("DELETE", f"{api}/shares/{file['id']}", OCS_APIRequest="true") == 404
+    assert call("PUT", f"/shares/{folder['id']}", permissions=31)["permissions"] == 15
+    assert [call("DELETE", f"/shares/{file['id']}") for _ in range(2)] == [[], 404]
+    assert roles() == [("f", "editor")]

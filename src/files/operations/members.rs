@@ -190,7 +190,7 @@ pub async fn leave(
 }
 
 impl From<FolderMember> for MemberJson {
-    fn from(FolderMember { user, member }: FolderMember) -> Self {
+    fn from(FolderMember { user, member, .. }: FolderMember) -> Self {
         Self { user, role: member.role.into(), since: text_form::time(member.since_ms) }
     }
 }

@@ -1,19 +1,22 @@
-//! What only WebDAV asks of a tree: a move with a condition, the chunks of an upload, the entries that have links.
+//! What only WebDAV asks of a tree: a move with a condition, the chunks of an upload, what is shared of it.
 
 use std::collections::HashSet;
+use std::ops::ControlFlow;
 
-use onggi_cluster::id::{EntryId, UploadId};
+use onggi_cluster::id::{EntryId, UploadId, UserId};
+use onggi_cluster::metadata::key::{self, BucketKey, Key, TreeKey};
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::tree::command::{At, Below, SeenEntry, TreeChange};
 use onggi_cluster::metadata::tree::{self, TreePath};
 use onggi_cluster::metadata::upload;
+use onggi_cluster::metadata::view::KeyRange;
 
 use super::actor::Actor;
 use super::entries::Entry;
 use super::{DriveService, changed};
 use crate::services::error::Result;
 
-/// Of a drive with more links, not all entries are marked.
+/// Of a drive with more links or members, not all entries are marked.
 const LINKS_MAX: usize = 10_000;
 /// Records of parts hold small contents themselves, so not all are read at once.
 const PARTS_PAGE: usize = 256;
@@ -46,6 +49,22 @@ impl DriveService {
                 after = last.number;
                 sizes.extend(parts.iter().map(|part| part.bytes));
             }
+        })
+        .await
+    }
+
+    /// Returns the first members of all folders and files, also of those in the trash.
+    pub async fn all_members(&self, actor: &Actor) -> Result<Vec<(EntryId, UserId)>> {
+        self.read(actor, |view, tree| {
+            let range = KeyRange { from: tree.members_of(EntryId(0)).from, to: tree.members_of(EntryId(u64::MAX)).to };
+            let mut members = Vec::new();
+            view.scan(range.bounds(), &mut |key, _| {
+                if let Ok(Key::Bucket(_, BucketKey::Tree(TreeKey::Member { folder, user }))) = key::parse(key) {
+                    members.push((folder, user));
+                }
+                if members.len() < LINKS_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            })?;
+            Ok(members)
         })
         .await
     }

@@ -38,6 +38,7 @@ pub struct SharedRoot {
 }
 
 pub struct FolderMember {
+    pub id: UserId,
     pub user: String,
     pub member: MemberRecord,
 }
@@ -71,7 +72,7 @@ impl ShareService {
         let members = self.drive.members(actor, folder).await?;
         let stored = members.into_iter().find(|(user, _)| *user == member.id);
         let (_, record) = stored.ok_or(Error::Refused(Refusal::NotAMember))?;
-        Ok(FolderMember { user: member.name, member: record })
+        Ok(FolderMember { id: member.id, user: member.name, member: record })
     }
 
     /// Returns the members, except those whose account was deleted.
@@ -82,7 +83,7 @@ impl ShareService {
             let mut named = Vec::with_capacity(members.len());
             for (user, member) in &members {
                 let user = account::query::user(view, *user)?;
-                named.extend(user.map(|user| FolderMember { user: user.name, member: *member }));
+                named.extend(user.map(|user| FolderMember { id: user.id, user: user.name, member: *member }));
             }
             Ok(named)
         });

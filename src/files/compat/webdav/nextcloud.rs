@@ -24,6 +24,7 @@ pub fn router() -> Router<DriveApi> {
         .route("/index.php/204", get(async || StatusCode::NO_CONTENT))
         .route("/ocs/{version}/apps/files_sharing/api/v1/shares", any(shares::answer))
         .route("/ocs/{version}/apps/files_sharing/api/v1/shares/{number}", any(shares::answer))
+        .route("/ocs/{version}/apps/files_sharing/api/v1/sharees", get(shares::answer))
 }
 
 async fn status() -> Json<Value> {
@@ -82,7 +83,8 @@ fn capabilities() -> Value {
                     "upload": false,
                     "upload_files_drop": false,
                 },
-                "user": { "send_mail": false },
+                "user": { "send_mail": false, "expire_date": { "enabled": false } },
+                "sharee": { "query_lookup_default": false },
                 "federation": { "outgoing": false, "incoming": false },
             },
         },

@@ -15,7 +15,7 @@ use onggi_cluster::metadata::tree::{EntryKind, RevisionRecord, TreePath};
 
 use crate::files::compat::webdav::document::{DAV, Node};
 use crate::files::compat::webdav::locks::{self, Touch};
-use crate::files::compat::webdav::shares::BY_LINK;
+use crate::files::compat::webdav::shares::{BY_LINK, WITH_USER};
 use crate::files::compat::webdav::{Asked, XML};
 use crate::files::error::{DriveError, Result};
 use crate::files::html::escaped;
@@ -67,6 +67,7 @@ struct Answer {
     room: Option<u64>,
     locks: Vec<DavLock>,
     with_links: HashSet<EntryId>,
+    with_members: HashSet<EntryId>,
 }
 
 fn head(entry: &Entry) -> Option<&RevisionRecord> {
@@ -142,14 +143,15 @@ pub async fn find(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> 
         _ => None,
     };
     let locks = if wants_locks { asked.locks().await? } else { Vec::new() };
-    let with_links = match names.iter().flatten().any(|(_, name)| name == "share-types") {
-        true => asked.drive.entries_with_links(&asked.actor).await?,
-        false => HashSet::new(),
+    let (with_links, members) = match names.iter().flatten().any(|(_, name)| name == "share-types") {
+        true => (asked.drive.entries_with_links(&asked.actor).await?, asked.drive.all_members(&asked.actor).await?),
+        false => Default::default(),
     };
+    let with_members = members.into_iter().map(|(entry, _)| entry).collect();
     let stored =
         if wants_stored { asked.drive.dav(&asked.actor, entry.record.id).await? } else { DavRecord::default() };
     let (base, user, user_name) = (base.to_owned(), principal.user, principal.name.clone());
-    let answer = Answer { base, user, user_name, names, has_values, room, locks, with_links };
+    let answer = Answer { base, user, user_name, names, has_values, room, locks, with_links, with_members };
     if !is_deep {
         return Ok(multistatus(format!("{BEGIN}{}{END}", answer.of(&entry, &stored)).into()));
     }
@@ -278,10 +280,11 @@ impl Answer {
         let bytes = head.map_or_else(|| entry.record.totals().bytes, |head| head.bytes);
         Some(match (space.as_str(), name.as_str(), head) {
             (DAV, "resourcetype", None) => "<d:collection/>".into(),
-            (OWNCLOUD, "share-types", _) if self.with_links.contains(&entry.record.id) => {
-                format!("<oc:share-type>{BY_LINK}</oc:share-type>")
-            }
-            (DAV, "resourcetype", Some(_)) | (OWNCLOUD, "share-types", _) => String::new(),
+            (OWNCLOUD, "share-types", _) => [(WITH_USER, &self.with_members), (BY_LINK, &self.with_links)]
+                .into_iter()
+                .filter(|(_, shared)| shared.contains(&entry.record.id))
+                .fold(String::new(), |xml, (kind, _)| format!("{xml}<oc:share-type>{kind}</oc:share-type>")),
+            (DAV, "resourcetype", Some(_)) => String::new(),
             (DAV, "displayname", _) => name_text(own_name),
             (DAV, "getcontentlength", Some(_)) | (DAV, "quota-used-bytes", None) | (OWNCLOUD, "size", _) => {
                 bytes.to_string()

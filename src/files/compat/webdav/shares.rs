@@ -1,6 +1,8 @@
-//! Nextcloud's API for shares, as far as it is about public links: they are the drive's links (docs/files/sharing.md).
+//! Nextcloud's API for shares: they are the drive's links and members (docs/files/sharing.md).
 //! Owns: the numbers of links, and answers in JSON or XML.
 //! Invariant: a setting that links do not have is refused, unless it is empty or off.
+
+mod people;
 
 use std::collections::HashMap;
 
@@ -25,14 +27,18 @@ use crate::observability::access;
 use crate::s3::xml::writer::XmlWriter;
 use crate::services::Secret;
 use crate::services::drive::actor::Actor;
+use crate::services::drive::entries::Entry;
 use crate::services::drive::name;
 use crate::services::share_service::{LinkTerms, Shared};
 
 /// The type of share that is a public link.
 pub const BY_LINK: u8 = 3;
+/// The type of share that is a member.
+pub const WITH_USER: u8 = 0;
 const READ: u32 = 1;
 const UPDATE: u32 = 2;
 const CREATE: u32 = 4;
+const DELETE: u32 = 8;
 const PAGE: usize = 1000;
 const LISTED_MAX: usize = 10_000;
 const MISSING_SETTINGS: [&str; 5] = ["label", "note", "hideDownload", "sendPasswordByTalk", "attributes"];
@@ -109,7 +115,13 @@ async fn run(api: &DriveApi, number: Option<&str>, request: Request) -> Result<V
         fields.extend(form_urlencoded::parse(&body).into_owned());
     }
     let call = Call { api, actor, origin: request::origin(&head.uri, &head.headers), fields };
+    if let Some(number) = number
+        && let Some(member) = call.find_member(number).await?
+    {
+        return call.on_member(&head.method, member).await;
+    }
     match (head.method.as_str(), number) {
+        ("GET", None) if head.uri.path().ends_with("/sharees") => call.sharees().await,
         ("GET", None) => call.list().await,
         ("POST", None) => call.create().await,
         ("GET", Some(number)) => Ok(call.shown(&call.find(number).await?).into_iter().collect()),
@@ -142,7 +154,7 @@ impl Call<'_> {
     }
 
     async fn find(&self, number: &str) -> Result<Shared> {
-        let gone = || DriveError::not_found("there is no such link");
+        let gone = || DriveError::not_found("there is no such share");
         let number: u32 = number.parse().map_err(|_| gone())?;
         let after = (u128::from(number) << 97).checked_sub(1).map(|id| LinkId(id.to_be_bytes()));
         let mut links = self.api.shares().list(&self.actor, None, after, 2).await?.links;
@@ -162,20 +174,17 @@ impl Call<'_> {
             Some(at) if self.is_set("subfiles") => (None, Some(self.api.drive().entry(&self.actor, at).await?.path)),
             of => (of, None),
         };
-        let is_wanted = |shared: &&Shared| {
-            let parent = shared
-                .entry
-                .as_ref()
-                .and_then(|entry| entry.path.rsplit_once('/'))
-                .filter(|(_, name)| !name.is_empty());
+        let is_wanted = |entry: &Entry| {
+            let parent = entry.path.rsplit_once('/').filter(|(_, name)| !name.is_empty());
             folder
                 .as_ref()
                 .is_none_or(|folder| parent.is_some_and(|(parent, _)| parent == folder.trim_end_matches('/')))
         };
-        let (mut shown, mut after) = (Vec::new(), None);
+        let (mut shown, mut after) = (self.list_members(of.clone(), is_wanted).await?, None);
         for _ in 0..LISTED_MAX / PAGE {
             let page = self.api.shares().list(&self.actor, of.clone(), after, PAGE).await?;
-            shown.extend(page.links.iter().filter(is_wanted).filter_map(|shared| self.shown(shared)));
+            let wanted = page.links.iter().filter(|shared| shared.entry.as_ref().is_some_and(is_wanted));
+            shown.extend(wanted.filter_map(|shared| self.shown(shared)));
             after = page.next;
             if after.is_none() {
                 return Ok(shown.into());
@@ -188,10 +197,12 @@ impl Call<'_> {
     }
 
     async fn create(&self) -> Result<Value> {
-        if self.field("shareType").and_then(|kind| kind.parse().ok()) != Some(BY_LINK) {
-            return Err(not_implemented("only links can be made here: share with people on the web page"));
-        }
         let at = self.at()?.ok_or_else(|| DriveError::invalid("`path` is missing"))?;
+        match self.field("shareType").and_then(|kind| kind.parse().ok()) {
+            Some(BY_LINK) => {}
+            Some(WITH_USER) => return self.add_member(at).await,
+            _ => return Err(not_implemented("files can only be shared by a link, or with single users")),
+        }
         let made =
             self.api.shares().create(&self.actor, at, self.role()?.unwrap_or(LinkRole::View), self.terms()?).await?;
         Ok(self.shown(&made).unwrap_or_default())
@@ -238,11 +249,7 @@ impl Call<'_> {
 
     /// Returns `None` if the entry is in the trash or gone.
     fn shown(&self, shared: &Shared) -> Option<Value> {
-        let (link, entry, owner) = (&shared.link, shared.entry.as_ref()?, &self.actor.principal.name);
-        let (kind, media_type) = match entry.record.is_folder() {
-            true => ("folder", "httpd/unix-directory"),
-            false => ("file", file_metadata::media_type(None, &entry.path)),
-        };
+        let (link, entry) = (&shared.link, shared.entry.as_ref()?);
         let permissions = match link.role {
             LinkRole::View => READ,
             LinkRole::Edit if entry.record.is_folder() => READ | UPDATE | CREATE,
@@ -252,22 +259,34 @@ impl Call<'_> {
         let day = |ms| format!("{} 00:00:00", text_form::time(ms).split('T').next().unwrap_or_default());
         // Clients take any text here to mean that there is a password.
         let password = link.password.as_ref().map(|_| "redacted");
-        Some(json!({
+        let share = json!({
             "id": number_of(link.link).to_string(),
             "share_type": BY_LINK,
-            "uid_owner": owner,
-            "displayname_owner": owner,
-            "uid_file_owner": owner,
-            "displayname_file_owner": owner,
             "permissions": permissions,
-            "can_edit": true,
-            "can_delete": true,
             "stime": link.created_ms / 1000,
             "expiration": link.expires_ms.map(day),
             "token": shared.token.as_ref().map(|token| token.expose()),
             "url": url(shared, &self.origin),
             "share_with": password,
             "password": password,
+        });
+        Some(self.with_entry(share, entry))
+    }
+
+    /// Adds the fields that all types of shares have.
+    fn with_entry(&self, mut share: Value, entry: &Entry) -> Value {
+        let owner = &self.actor.principal.name;
+        let (kind, media_type) = match entry.record.is_folder() {
+            true => ("folder", "httpd/unix-directory"),
+            false => ("file", file_metadata::media_type(None, &entry.path)),
+        };
+        let common = json!({
+            "uid_owner": owner,
+            "displayname_owner": owner,
+            "uid_file_owner": owner,
+            "displayname_file_owner": owner,
+            "can_edit": true,
+            "can_delete": true,
             "path": entry.path,
             "file_target": entry.path,
             "item_type": kind,
@@ -277,6 +296,10 @@ impl Call<'_> {
             "label": "",
             "note": "",
             "hide_download": 0,
-        }))
+        });
+        for (name, value) in common.as_object().into_iter().flatten() {
+            share[name] = value.clone();
+        }
+        share
     }
 }
