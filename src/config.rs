@@ -9,6 +9,7 @@ pub mod gateway;
 pub mod node;
 pub mod notifications;
 pub mod observability;
+pub mod office;
 pub mod oidc;
 pub mod reference;
 pub mod regions;
@@ -29,6 +30,7 @@ use crate::config::gateway::GatewayConfig;
 use crate::config::node::NodeConfig;
 use crate::config::notifications::NotificationsConfig;
 use crate::config::observability::{AuditConfig, ObservabilityConfig, TracesConfig};
+use crate::config::office::OfficeConfig;
 use crate::config::oidc::OidcConfig;
 use crate::config::regions::RegionsConfig;
 use crate::config::s3::S3Config;
@@ -49,6 +51,7 @@ pub struct Config {
     pub storage: StorageConfig,
     pub cluster: ClusterConfig,
     pub drive: DriveConfig,
+    pub office: OfficeConfig,
     pub regions: RegionsConfig,
     pub notifications: NotificationsConfig,
     pub oidc: OidcConfig,
@@ -120,6 +123,7 @@ impl Config {
             self.storage.settings(),
             self.cluster.settings(),
             self.drive.settings(),
+            self.office.settings(),
             self.regions.settings(),
             self.notifications.settings(),
             self.oidc.settings(),
@@ -151,6 +155,7 @@ impl Config {
             DriveConfig::NAME => self.drive.set(key, text),
             RegionsConfig::NAME => self.regions.set(key, text),
             NotificationsConfig::NAME => self.notifications.set(key, text),
+            OfficeConfig::NAME => self.office.set(key, text),
             OidcConfig::NAME => self.oidc.set(key, text),
             VaultConfig::NAME => self.vault.set(key, text),
             ObservabilityConfig::NAME => self.observability.set(key, text),
@@ -171,6 +176,7 @@ impl Config {
             self.gateway.problems(),
             self.storage.problems(),
             self.cluster.problems(),
+            self.office.problems(),
             self.oidc.problems(),
             self.vault.problems(),
             self.traces.problems(),

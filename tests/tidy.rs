@@ -214,6 +214,7 @@ fn undescribed_routes(source: &Source) -> Vec<String> {
         "compat/tus.rs",
         "compat/webdav.rs",
         "compat/webdav/nextcloud.rs",
+        "compat/wopi.rs",
         "accounts/login_flow.rs",
         "description.rs",
     ];

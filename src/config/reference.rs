@@ -48,7 +48,7 @@ pub fn markdown() -> String {
     page
 }
 
-fn sections() -> [(&'static str, &'static str); 15] {
+fn sections() -> [(&'static str, &'static str); 16] {
     fn of<S: Section>() -> (&'static str, &'static str) {
         (S::NAME, S::ABOUT)
     }
@@ -61,6 +61,7 @@ fn sections() -> [(&'static str, &'static str); 15] {
         of::<super::StorageConfig>(),
         of::<super::ClusterConfig>(),
         of::<super::DriveConfig>(),
+        of::<super::OfficeConfig>(),
         of::<super::RegionsConfig>(),
         of::<super::NotificationsConfig>(),
         of::<super::OidcConfig>(),

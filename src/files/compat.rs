@@ -4,3 +4,4 @@ pub mod dropbox;
 pub mod google;
 pub mod tus;
 pub mod webdav;
+pub mod wopi;

@@ -1,5 +1,6 @@
 //! HTML pages made by the server: text is escaped, and a page can do nothing but what it is for.
-//! Invariant: no scripts, images, frames or external resources; the only style sheet is in the page itself.
+//! Invariant: no images or external resources, and no scripts or frames but those of `with_frame`; the only style sheet is
+//! in the page itself.
 
 use std::fmt::Write as _;
 
@@ -24,6 +25,22 @@ pub struct Page<'a> {
 
 impl Page<'_> {
     pub fn response(&self, status: StatusCode) -> Response {
+        self.allowing(status, "")
+    }
+
+    /// For a page whose script sends its form into a frame, which may show the sources of `form_action`.
+    pub fn with_frame(&self, script: &str) -> Response {
+        let hash = STANDARD.encode(Sha256::digest(script));
+        let body = format!("{}<script>{script}</script>", self.body);
+        let allowed = format!("; script-src 'sha256-{hash}'; frame-src {}", self.form_action);
+        let mut response = Page { body: &body, ..*self }.allowing(StatusCode::OK, &allowed);
+        // Without a referrer, the form would come from the origin `null`.
+        response.headers_mut().insert(REFERRER_POLICY, HeaderValue::from_static("strict-origin"));
+        response
+    }
+
+    /// `more` is added to the content security policy.
+    fn allowing(&self, status: StatusCode, more: &str) -> Response {
         let Self { title, style, form_action, body } = self;
         let html = format!(
             "<!doctype html><html lang=\"en\"><head><meta charset=\"utf-8\"><title>{}</title>\
@@ -32,7 +49,7 @@ impl Page<'_> {
         );
         let style_hash = STANDARD.encode(Sha256::digest(style));
         let policy = format!(
-            "default-src 'none'; style-src 'sha256-{style_hash}'; form-action {form_action}; base-uri 'none'; frame-ancestors 'none'"
+            "default-src 'none'; style-src 'sha256-{style_hash}'; form-action {form_action}; base-uri 'none'; frame-ancestors 'none'{more}"
         );
         let policy = HeaderValue::try_from(policy).unwrap_or(HeaderValue::from_static("default-src 'none'"));
         let headers = [

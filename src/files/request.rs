@@ -74,7 +74,8 @@ impl FromRequestParts<DriveApi> for OwnOrSharedDrive {
     }
 }
 
-async fn enter(api: &DriveApi, caller: Caller, uri: &Uri) -> Result<Actor> {
+/// Returns the caller in the drive that the query names.
+pub async fn enter(api: &DriveApi, caller: Caller, uri: &Uri) -> Result<Actor> {
     Ok(match query(uri)? {
         Root { root: Some(root) } => api.shares().enter(&caller.principal, &caller.device, shared_root(&root)?).await?,
         Root { root: None } => Actor::new(caller.principal, caller.device),

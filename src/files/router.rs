@@ -8,7 +8,8 @@ use onggi_cluster::id::UserId;
 use utoipa_axum::router::UtoipaMethodRouter;
 use utoipa_axum::routes;
 
-use crate::files::compat::{dropbox, google, tus, webdav};
+use crate::files::compat::wopi::editor::Editor;
+use crate::files::compat::{dropbox, google, tus, webdav, wopi};
 use crate::files::cursor::{CursorKey, SealKey};
 use crate::files::description;
 use crate::files::operations::{
@@ -33,6 +34,7 @@ pub struct DriveApi {
     uploads: SealKey,
     temporary_links: SealKey,
     searches: SealKey,
+    office_tokens: SealKey,
     presigner: Arc<Presigner>,
     s3: S3Api,
     options: DriveOptions,
@@ -43,6 +45,7 @@ pub struct DriveApi {
 pub struct DriveOptions {
     pub thumbnails: Option<Thumbnails>,
     pub suggests_users: bool,
+    pub editor: Option<Editor>,
 }
 
 impl DriveApi {
@@ -55,6 +58,7 @@ impl DriveApi {
             uploads: SealKey::derive(master_key, "onggi presigned upload v1"),
             temporary_links: SealKey::derive(master_key, "onggi temporary link v1"),
             searches: SealKey::derive(master_key, "onggi search v1"),
+            office_tokens: SealKey::derive(master_key, "onggi office token v1"),
             presigner: Arc::new(presigner),
             options: DriveOptions::default(),
         }
@@ -70,6 +74,14 @@ impl DriveApi {
 
     pub(crate) fn suggests_users(&self) -> bool {
         self.options.suggests_users
+    }
+
+    pub(crate) fn editor(&self) -> Option<&Editor> {
+        self.options.editor.as_ref()
+    }
+
+    pub(crate) fn office_tokens(&self) -> &SealKey {
+        &self.office_tokens
     }
 
     pub(crate) fn services(&self) -> &Services {
@@ -135,6 +147,7 @@ impl DriveApi {
             .merge(tus::router())
             .merge(dropbox::router())
             .merge(webdav::router())
+            .merge(wopi::router())
             .with_state(self)
     }
 }
@@ -199,6 +212,7 @@ pub fn operations() -> Vec<UtoipaMethodRouter<DriveApi>> {
         routes!(buckets::usage),
         routes!(buckets::iam),
         routes!(buckets::setting, buckets::set, buckets::unset),
+        routes!(buckets::rights::rights),
         routes!(buckets::objects::list),
         routes!(buckets::objects::versions),
         routes!(buckets::objects::download),

@@ -18,6 +18,7 @@ use onggi_storage_engine::rocks::BlockCache;
 use crate::config::Config;
 use crate::config::cluster::ClusterConfig;
 use crate::config::setting::ByteSize;
+use crate::files::compat::wopi::editor::Editor;
 use crate::files::router::DriveOptions;
 use crate::outside::vault::Vault;
 use crate::region_api::Endpoints;
@@ -32,7 +33,7 @@ use crate::services::single_sign_on::SingleSignOnOptions;
 pub fn drive(config: &Config) -> DriveOptions {
     let drive = &config.drive;
     let thumbnails = drive.thumbnail_jobs.map(|jobs| Thumbnails::new(jobs, drive.thumbnail_cache_bytes.0));
-    DriveOptions { thumbnails, suggests_users: drive.suggest_users }
+    DriveOptions { thumbnails, suggests_users: drive.suggest_users, editor: Editor::new(&config.office) }
 }
 
 /// Memory that the disks of a process share, so that more disks need no more memory.

@@ -10,6 +10,7 @@ pub mod attributes;
 pub mod concatenation;
 pub mod content_hash;
 mod dav;
+mod edits;
 pub mod entries;
 pub mod feed;
 pub mod links;

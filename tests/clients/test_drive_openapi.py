@@ -175,6 +175,7 @@ def test_buckets(api):
             assert asked.status_code == 308
             ask("delete", "/{bucket}/upload/{upload}", **session)
 
+    assert all(ask("get", "/{bucket}/rights", params={"folder": "a/"}).json().values())
     assert ask("post", "/{bucket}/list", json={"prefix": ""}).json()["folders"] == ["a/"]
     part = ask("get", "/{bucket}/object", params={"key": "a/b.txt"}, headers={"Range": "bytes=1-2"})
     assert part.status_code == 206 and part.content == b"ex"

@@ -1,9 +1,10 @@
 //! `/account/buckets`: the S3 buckets of the signed-in user, for the web page. Programs use S3.
-//! Owns: who gets in, which is the owner of a bucket on the web page. Does not own: what S3 allows and does (`s3`,
-//! `services`).
+//! Owns: who gets in, which is a person on the web page; and that settings, restoring and the details of objects are for
+//! the owner of a bucket. Does not own: what S3 allows and does (`s3`, `services`).
 //! Invariant: before an operation runs, the same permissions have been checked as for a signed S3 request.
 
 pub mod objects;
+pub mod rights;
 pub mod uploads;
 
 use std::sync::Arc;
@@ -40,15 +41,15 @@ use crate::services::bucket_service::BucketSummary;
 use crate::services::policy_service::{Admission, RequestSender};
 use crate::services::{BucketName, Principal};
 
-/// A person on the web page, who uses the buckets that belong to them.
-pub struct Owner {
+/// A person on the web page, who uses their own buckets, or those that others opened to them.
+pub struct PageUser {
     principal: Principal,
     info: RequestInfo,
     /// Headers that a policy may compare.
     headers: HeaderMap,
 }
 
-impl FromRequestParts<DriveApi> for Owner {
+impl FromRequestParts<DriveApi> for PageUser {
     type Rejection = AuthError;
 
     async fn from_request_parts(head: &mut Parts, api: &DriveApi) -> std::result::Result<Self, AuthError> {
@@ -66,9 +67,9 @@ impl FromRequestParts<DriveApi> for Owner {
     }
 }
 
-impl Owner {
-    /// Checks that the bucket belongs to the user, and that its policy does not forbid them the operation. `query` has
-    /// the parameters that an S3 client would send.
+impl PageUser {
+    /// Checks that S3 allows the user the operation. `query` has the parameters that an S3 client would send. In a bucket
+    /// of somebody else, the principal of the admission is that owner.
     async fn admit(
         &self,
         api: &DriveApi,
@@ -76,17 +77,33 @@ impl Owner {
         target: Target,
         query: &[(&str, &str)],
     ) -> Result<Admission> {
-        api.services().buckets.get(&self.principal, target.bucket()?).await?;
         let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(query).finish();
         let route = Route { operation, target, query: S3Query::parse(&query)? };
         let (principal, origin) = (Some(self.principal.clone()), self.info.origin());
         let sender = RequestSender { principal, origin, facts: Arc::default() };
-        Ok(guests::admit(api.services(), sender, &route, &self.headers).await?)
+        let admission = guests::admit(api.services(), sender, &route, &self.headers).await?;
+        if admission.guest.is_none() {
+            self.require_own(api, route.target.bucket()?).await?;
+        }
+        Ok(admission)
+    }
+
+    async fn require_own(&self, api: &DriveApi, bucket: &BucketName) -> Result<()> {
+        Ok(api.services().buckets.get(&self.principal, bucket).await.map(drop)?)
+    }
+
+    /// As in S3, only those who may list a bucket learn which keys it lacks.
+    async fn hide_missing(&self, api: &DriveApi, bucket: &BucketName, error: DriveError) -> DriveError {
+        if error.status != StatusCode::NOT_FOUND {
+            return error;
+        }
+        let listing = self.admit(api, Operation::ListObjectsV2, Target::Bucket { bucket: bucket.clone() }, &[]).await;
+        listing.err().unwrap_or(error)
     }
 
     /// Runs an S3 operation on an existing bucket of the user. `path` follows the name of the bucket.
     async fn run(&self, api: &DriveApi, method: Method, bucket: &str, path: &str, sent: Sent) -> Result<Reply> {
-        api.services().buckets.get(&self.principal, &BucketName::parse(bucket)?).await?;
+        self.require_own(api, &BucketName::parse(bucket)?).await?;
         self.run_anywhere(api, method, &format!("/{}{path}", segment(bucket)), sent).await
     }
 
@@ -168,8 +185,8 @@ impl From<BucketSummary> for BucketJson {
     get, path = "/account/buckets", tag = "buckets", operation_id = "list_buckets", security(("console" = [])),
     responses((status = 200, description = "All buckets, by name.", body = Buckets)),
 )]
-pub async fn list(State(api): State<DriveApi>, owner: Owner) -> Result<Json<Buckets>> {
-    let summaries = api.services().buckets.summaries(&owner.principal).await?;
+pub async fn list(State(api): State<DriveApi>, user: PageUser) -> Result<Json<Buckets>> {
+    let summaries = api.services().buckets.summaries(&user.principal).await?;
     Ok(Json(Buckets { buckets: summaries.into_iter().map(BucketJson::from).collect() }))
 }
 
@@ -203,8 +220,8 @@ impl From<History> for UsageJson {
     get, path = "/account/usage", tag = "buckets", operation_id = "get_usage", security(("console" = [])),
     responses((status = 200, description = "The bytes on each of the last days.", body = UsageJson)),
 )]
-pub async fn usage(State(api): State<DriveApi>, owner: Owner) -> Result<Json<UsageJson>> {
-    Ok(Json(api.services().buckets.usage(&owner.principal, DAYS).await?.into()))
+pub async fn usage(State(api): State<DriveApi>, user: PageUser) -> Result<Json<UsageJson>> {
+    Ok(Json(api.services().buckets.usage(&user.principal, DAYS).await?.into()))
 }
 
 /// Manage the IAM users, groups and policies of the user
@@ -215,9 +232,9 @@ pub async fn usage(State(api): State<DriveApi>, owner: Owner) -> Result<Json<Usa
     request_body(content((String = "application/x-www-form-urlencoded"))),
     responses((status = 200, description = "The answer.", content((String = "application/xml")))),
 )]
-pub async fn iam(State(api): State<DriveApi>, owner: Owner, body: Body) -> Result<Response> {
+pub async fn iam(State(api): State<DriveApi>, user: PageUser, body: Body) -> Result<Response> {
     let form = request::document(body).await?;
-    Ok(api.s3().call_iam_for(&owner.principal, &form, &owner.info).await.map(Body::new))
+    Ok(api.s3().call_iam_for(&user.principal, &form, &user.info).await.map(Body::new))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -244,12 +261,12 @@ pub struct Create {
 )]
 pub async fn create(
     State(api): State<DriveApi>,
-    owner: Owner,
+    user: PageUser,
     Document(asked): Document<Create>,
 ) -> Result<Json<Done>> {
     let name = BucketName::parse(&asked.name)?;
     // S3 reports success if the caller already has such a bucket.
-    if api.services().buckets.get(&owner.principal, &name).await.is_ok() {
+    if api.services().buckets.get(&user.principal, &name).await.is_ok() {
         return Err(DriveError::conflict("exists", "you already have a bucket of this name"));
     }
     let mut sent = Sent::default();
@@ -257,10 +274,10 @@ pub async fn create(
         let name = HeaderName::from_static("x-amz-bucket-object-lock-enabled");
         sent.headers.insert(name, HeaderValue::from_static("true"));
     }
-    owner.run_anywhere(&api, Method::PUT, &format!("/{name}"), sent).await?;
+    user.run_anywhere(&api, Method::PUT, &format!("/{name}"), sent).await?;
     if asked.versioning && !asked.object_lock {
         let document = Sent::document(bucket::versioning(Versioning::Enabled).into());
-        owner.run(&api, Method::PUT, name.as_str(), "?versioning", document).await?;
+        user.run(&api, Method::PUT, name.as_str(), "?versioning", document).await?;
     }
     Ok(Json(Done {}))
 }
@@ -285,13 +302,14 @@ pub struct Deletion {
 )]
 pub async fn delete(
     State(api): State<DriveApi>,
-    owner: Owner,
+    user: PageUser,
     Path(name): Path<String>,
     Query(Deletion { with_objects }): Query<Deletion>,
 ) -> Result<Json<Done>> {
     let name = BucketName::parse(&name)?;
+    user.require_own(&api, &name).await?;
     let target = Target::Bucket { bucket: name.clone() };
-    let Admission { principal, guest, .. } = owner.admit(&api, Operation::DeleteBucket, target, &[]).await?;
+    let Admission { principal, guest, .. } = user.admit(&api, Operation::DeleteBucket, target, &[]).await?;
     if name.is_of_drive() {
         return Err(DriveError::conflict("conflict", "this bucket is your drive: delete its files on the page Files"));
     }
@@ -341,10 +359,10 @@ fn setting_query(setting: &str) -> Result<String> {
 )]
 pub async fn setting(
     State(api): State<DriveApi>,
-    owner: Owner,
+    user: PageUser,
     Path((name, setting)): Path<(String, String)>,
 ) -> Result<Response> {
-    let reply = owner.run(&api, Method::GET, &name, &setting_query(&setting)?, Sent::default()).await?;
+    let reply = user.run(&api, Method::GET, &name, &setting_query(&setting)?, Sent::default()).await?;
     let (head, body) = reply.into_parts();
     let media_type = head.headers.get(CONTENT_TYPE).cloned().unwrap_or(HeaderValue::from_static("application/xml"));
     Ok(([(CONTENT_TYPE, media_type)], Body::new(body)).into_response())
@@ -359,12 +377,12 @@ pub async fn setting(
 )]
 pub async fn set(
     State(api): State<DriveApi>,
-    owner: Owner,
+    user: PageUser,
     Path((name, setting)): Path<(String, String)>,
     body: Body,
 ) -> Result<StatusCode> {
     let document = Sent::document(request::document(body).await?);
-    owner.run(&api, Method::PUT, &name, &setting_query(&setting)?, document).await?;
+    user.run(&api, Method::PUT, &name, &setting_query(&setting)?, document).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -377,9 +395,9 @@ pub async fn set(
 )]
 pub async fn unset(
     State(api): State<DriveApi>,
-    owner: Owner,
+    user: PageUser,
     Path((name, setting)): Path<(String, String)>,
 ) -> Result<StatusCode> {
-    owner.run(&api, Method::DELETE, &name, &setting_query(&setting)?, Sent::default()).await?;
+    user.run(&api, Method::DELETE, &name, &setting_query(&setting)?, Sent::default()).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -88,6 +88,14 @@ impl AccountService {
         Ok(user.map(|user| Principal::new(user, String::new())))
     }
 
+    /// Returns the user while one of their sign-ins or app passwords is valid, for what was handed out under it.
+    pub async fn principal_under(&self, user: UserId, grant: GrantId) -> Result<Principal> {
+        let (grant, account) = futures::try_join!(self.grant(user, grant), self.account(user))?;
+        let valid = grant.zip(account).filter(|(grant, account)| account.admits(grant, fresh::unix_ms()));
+        let (_, account) = valid.ok_or(AccountError::InvalidToken)?;
+        Ok(Principal::new(account.user, String::new()))
+    }
+
     /// Records the last use in the background, so that the request does not wait.
     fn note_use(&self, token: &Token, grant: &GrantRecord, now_ms: u64) {
         if now_ms.saturating_sub(grant.used_ms) < ms(TOUCH_INTERVAL) {

@@ -1,6 +1,8 @@
 //! The buckets of a user on the web page: what is stored, deleted and brought back there, and what S3 would refuse.
 //! `matrix` tests who gets in.
 
+use std::collections::BTreeSet;
+
 use aws_sdk_s3::primitives::ByteStream;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -233,9 +235,9 @@ async fn what_s3_refuses_is_refused_on_the_page() {
     assert_eq!(ana.upload("key=b", &[0; 2048]).await.error(), (507, "quota_exceeded".into()));
 }
 
-/// A bucket that others opened to a user is for S3 clients. Public buckets are marked.
+/// Public buckets are marked.
 #[tokio::test]
-async fn the_page_shows_only_buckets_of_its_user() {
+async fn the_page_lists_only_buckets_of_its_user() {
     let node = Node::start(&[]);
     let ana = At::new(&node, "ana", "shown", json!({})).await;
     ana.upload("key=a", b"a").await.ok();
@@ -256,8 +258,114 @@ async fn the_page_shows_only_buckets_of_its_user() {
     s3.put_object().bucket("of-bob").key("b").body(ByteStream::from_static(b"b")).send().await.unwrap();
     let own = get(&node, bob.proof(), "/account/buckets").await.ok();
     assert_eq!((own["buckets"].as_array().unwrap().len(), &own["buckets"][0]["name"]), (1, &json!("of-bob")));
-    for path in ["/account/buckets/shown/object?key=a", "/account/buckets/shown/settings/policy"] {
-        assert_eq!(get(&node, bob.proof(), path).await.error(), (403, "denied".into()), "{path}");
-    }
+    assert_eq!(get(&node, bob.proof(), "/account/buckets/shown/object?key=a").await.text(), "a");
     assert_eq!(get(&node, Proof::None, "/account/buckets").await.status, StatusCode::UNAUTHORIZED);
+}
+
+#[tokio::test]
+async fn a_guest_reaches_what_the_policy_gives_and_nothing_more() {
+    let node = Node::start(&[]);
+    let ana = At::new(&node, "ana", "team", json!({ "versioning": true })).await;
+    let bob = At { bucket: "team", ..At::new(&node, "bob", "of-bob", json!({})).await };
+    let key = call(&node, ana.page.proof(), Method::POST, "/account/access_keys", Some(json!({ "name": "k" }))).await;
+    let s3 = client_with(&node.s3, &key.text_of("access_key"), &key.text_of("secret_key"));
+    for key in ["open/a.txt", "open/closed.txt", "secret.txt"] {
+        let put = s3.put_object().bucket("team").key(key).body(ByteStream::from_static(b"text"));
+        put.tagging("hidden=1").metadata("hidden", "1").content_type("text/hidden").send().await.unwrap();
+    }
+    let users = node.admin_json(&["user", "list"]);
+    let id = &users["users"].as_array().unwrap().iter().find(|user| user["name"] == "bob").unwrap()["id"];
+    let rule = |effect: &str, action: &str, resource: &str| {
+        let principal = json!({ "AWS": format!("{:012}", id.as_u64().unwrap()) });
+        json!({ "Effect": effect, "Principal": principal, "Action": action, "Resource": format!("arn:aws:s3:::team{resource}") })
+    };
+    let allow = async |rules: Vec<Value>| {
+        let policy = json!({ "Version": "2012-10-17", "Statement": rules }).to_string();
+        let set = ana.send(Method::PUT, "/settings/policy", &[], policy.as_bytes()).await;
+        assert_eq!(set.status, StatusCode::NO_CONTENT, "{}", set.text());
+    };
+    let mut listing = rule("Allow", "s3:ListBucket", "");
+    listing["Condition"] = json!({ "StringLike": { "s3:prefix": "open/*" } });
+    allow(vec![
+        listing,
+        rule("Allow", "s3:GetObject", "/open/*"),
+        rule("Deny", "s3:GetObject", "/open/closed.txt"),
+        rule("Allow", "s3:PutObject", "/open/a.txt"),
+        rule("Allow", "s3:PutObject", "/in/*"),
+        rule("Allow", "s3:DeleteObject", "/in/*"),
+    ])
+    .await;
+
+    let rights = async |folder: &str| {
+        let all = bob.send(Method::GET, &format!("/rights?folder={folder}"), &[], b"").await.ok();
+        all.as_object()
+            .unwrap()
+            .iter()
+            .filter(|(_, may)| **may == true)
+            .map(|(name, _)| name.clone())
+            .collect::<BTreeSet<_>>()
+    };
+    assert_eq!(rights("open/").await, ["list".into()].into());
+    assert_eq!(rights("in/").await, ["delete".into(), "upload".into()].into());
+    assert_eq!(bob.list(json!({ "prefix": "open/" })).await, ["open/a.txt", "open/closed.txt"]);
+    assert_eq!(ana.post("list", json!({ "prefix": "open/a" })).await.text().matches("hidden").count(), 3);
+    assert!(!bob.post("list", json!({ "prefix": "open/" })).await.text().contains("hidden"), "S3 lists no details");
+    assert_eq!(bob.read("key=open/a.txt").await.text(), "text");
+    let link = bob.post("link", json!({ "key": "open/a.txt", "seconds": 600 })).await.text_of("url");
+    assert_eq!(fetch(&node, &link).await.unwrap().status(), StatusCode::OK);
+
+    bob.upload("key=in/small", b"of bob").await.ok();
+    let begin = [("x-upload-content-length", "1")];
+    let (piece, query) = ([("content-range", "bytes 0-0/1")], [("content-range", "bytes */1")]);
+    let begun = bob.send(Method::POST, "/upload?uploadType=resumable&key=in/large", &begin, b"").await;
+    bob.send(Method::PUT, begun.header("location"), &piece, b"b").await.ok();
+    bob.send(Method::PUT, begun.header("location"), &query, b"").await.ok();
+    for key in ["in/small", "in/large"] {
+        let acl = s3.get_object_acl().bucket("team").key(key).send().await.unwrap();
+        let of_ana = s3.get_object_acl().bucket("team").key("secret.txt").send().await.unwrap();
+        assert_ne!(acl.owner(), of_ana.owner(), "as with S3, {key} belongs to who wrote it");
+    }
+
+    let of_ana = ana.send(Method::POST, "/upload?uploadType=resumable&key=in/hers", &begin, b"").await;
+    let version = ana.versions("open/a.txt").await[0]["version"].clone();
+    let refused = [
+        ("the top", bob.post("list", json!({})).await),
+        ("rights at the top", bob.send(Method::GET, "/rights", &[], b"").await),
+        ("deleted objects", bob.post("list", json!({ "prefix": "open/", "deleted": true })).await),
+        ("versions", bob.post("versions", json!({ "key": "open/a.txt" })).await),
+        ("a version", bob.read(&format!("key=open/a.txt&version={}", version.as_str().unwrap())).await),
+        ("another key", bob.read("key=secret.txt").await),
+        ("a denied key", bob.read("key=open/closed.txt").await),
+        ("a missing key", bob.read("key=open/none").await),
+        ("a link to another key", bob.post("link", json!({ "key": "secret.txt", "seconds": 60 })).await),
+        ("a link to a missing key", bob.post("link", json!({ "key": "none", "seconds": 60 })).await),
+        ("an upload elsewhere", bob.upload("key=secret.txt&if_exists=replace", b"x").await),
+        ("a numbered name", bob.upload("key=open/a.txt&if_exists=rename", b"x").await),
+        ("the parts of her upload", bob.send(Method::PUT, of_ana.header("location"), &query, b"").await),
+        ("ending her upload", bob.send(Method::DELETE, of_ana.header("location"), &[], b"").await),
+        ("restoring", bob.post("restore", json!({ "key": "open/a.txt", "version": version })).await),
+        ("settings", bob.send(Method::GET, "/settings/policy", &[], b"").await),
+        ("the bucket", bob.send(Method::DELETE, "?with_objects=true", &[], b"").await),
+    ];
+    for (what, answer) in refused {
+        assert_eq!(answer.status, StatusCode::FORBIDDEN, "{what}: {}", answer.text());
+    }
+    let small = ana.versions("in/small").await[0]["version"].clone();
+    let objects = json!([{ "key": "in/large" }, { "key": "secret.txt" }, { "key": "in/small", "version": small }]);
+    bob.post("delete", json!({ "objects": objects })).await.ok();
+    assert_eq!(
+        ana.list(json!({ "recursive": true })).await,
+        ["in/small", "open/a.txt", "open/closed.txt", "secret.txt"]
+    );
+
+    allow(vec![rule("Allow", "s3:ListBucketVersions", "")]).await;
+    assert_eq!(
+        fetch(&node, &link).await.unwrap().status(),
+        StatusCode::FORBIDDEN,
+        "a link ends with its maker's rights"
+    );
+    for (operation, asked) in [("versions", json!({ "key": "secret.txt" })), ("list", json!({ "deleted": true }))] {
+        let listed = bob.post(operation, asked).await.ok().to_string();
+        assert!(listed.contains("secret.txt") && !listed.contains("hidden"), "{listed}");
+    }
 }

@@ -23,6 +23,7 @@ fn routes() -> Vec<(Method, &'static str, Option<Value>)> {
         (Method::GET, "/account/buckets/{bucket}/settings/versioning", None),
         (Method::PUT, "/account/buckets/{bucket}/settings/policy", Some(json!({"Statement": []}))),
         (Method::DELETE, "/account/buckets/{bucket}/settings/policy", None),
+        (Method::GET, "/account/buckets/{bucket}/rights", None),
         (Method::POST, "/account/buckets/{bucket}/list", Some(json!({}))),
         (Method::POST, "/account/buckets/{bucket}/versions", Some(json!({"key": "a"}))),
         (Method::GET, "/account/buckets/{bucket}/object?key=a", None),

@@ -25,7 +25,7 @@ use utoipa::{IntoParams, ToSchema};
 use crate::files::description::FileBytes;
 use crate::files::entry_json::{Done, ErrorJson};
 use crate::files::error::{DriveError, Result};
-use crate::files::operations::buckets::{Owner, Sent};
+use crate::files::operations::buckets::{PageUser, Sent};
 use crate::files::operations::download::{ASK_AGAIN, disposition, insert, restrict};
 use crate::files::request::{Document, Origin};
 use crate::files::router::DriveApi;
@@ -35,10 +35,12 @@ use crate::s3::bucket::versioning;
 use crate::s3::router::{Operation, Target};
 use crate::s3::{etag, guests};
 use crate::services::object_service::{CopyOptions, Deletion};
+use crate::services::policy_service::{Admission, Guest};
 use crate::services::{BucketName, Error, ObjectKey, ObjectTarget, RESOLVE_ATTEMPTS_MAX};
 
 /// Objects in a response or a request, as in S3.
 const OBJECTS_MAX: usize = 1000;
+const ETAG_NAME: &str = "ETag";
 
 #[derive(Deserialize, ToSchema)]
 #[schema(as = ListObjects)]
@@ -67,7 +69,8 @@ pub struct Page {
     next: Option<String>,
 }
 
-/// A version of an object, or the mark that it was deleted.
+/// A version of an object, or the mark that it was deleted. Only the owner of the bucket gets its tags, stored headers
+/// and locks.
 #[derive(Serialize, ToSchema)]
 #[schema(as = Object)]
 struct ObjectJson {
@@ -130,11 +133,21 @@ impl ObjectJson {
             held: record.lock.legal_hold == Some(true),
         }
     }
+
+    /// For other users than the owner, leaves only what S3's listings have. The rest needs permissions for the object.
+    fn shown(mut self, admission: &Admission) -> Self {
+        if admission.guest.as_ref().is_none_or(Guest::is_owner) {
+            return self;
+        }
+        self.headers.retain(|header| header.name == ETAG_NAME);
+        let media_type = file_metadata::media_type(None, &self.key).to_owned();
+        Self { media_type, tags: Vec::new(), retained_until: None, retention: None, held: false, ..self }
+    }
 }
 
 fn headers_of(ObjectRecord { etag, headers, .. }: &ObjectRecord) -> Vec<TagJson> {
     let stored = [
-        ("ETag", &Some(etag::bare(etag))),
+        (ETAG_NAME, &Some(etag::bare(etag))),
         ("Cache-Control", &headers.cache_control),
         ("Content-Disposition", &headers.content_disposition),
         ("Content-Encoding", &headers.content_encoding),
@@ -162,7 +175,7 @@ impl From<ListedVersion> for ObjectJson {
 )]
 pub async fn list(
     State(api): State<DriveApi>,
-    owner: Owner,
+    user: PageUser,
     Path(name): Path<String>,
     Document(asked): Document<List>,
 ) -> Result<Json<Page>> {
@@ -172,20 +185,22 @@ pub async fn list(
     let operation = if deleted { Operation::ListObjectVersions } else { Operation::ListObjectsV2 };
     let said = [("prefix", prefix.as_str()), ("delimiter", delimiter.as_deref().unwrap_or(""))];
     let target = Target::Bucket { bucket: bucket.clone() };
-    let principal = owner.admit(&api, operation, target, &said[..if recursive { 1 } else { 2 }]).await?.principal;
+    let admission = user.admit(&api, operation, target, &said[..if recursive { 1 } else { 2 }]).await?;
     let (listing, limit) = (&api.services().listing, OBJECTS_MAX);
     if deleted {
         // Continuing after a whole key skips its older versions.
         let after = after.map(|key| (key, VersionSelector::Latest));
         let list = ListVersions { prefix, delimiter, after: None, limit };
         let VersionPage { versions, common_prefixes, next } =
-            listing.versions(&principal, &bucket, list, after).await?;
-        let objects = versions.into_iter().filter(|version| version.is_latest).map(ObjectJson::from).collect();
+            listing.versions(&admission.principal, &bucket, list, after).await?;
+        let latest = versions.into_iter().filter(|version| version.is_latest);
+        let objects = latest.map(|version| ObjectJson::from(version).shown(&admission)).collect();
         return Ok(Json(Page { objects, folders: common_prefixes, next: next.map(|next| next.key) }));
     }
     let list = ListObjects { prefix, delimiter, after: after.map(After::Marker), limit };
-    let ObjectPage { objects, common_prefixes, next } = listing.objects(&principal, &bucket, list).await?;
-    let objects = objects.into_iter().map(|(key, record)| ObjectJson::new(key, record, true)).collect();
+    let ObjectPage { objects, common_prefixes, next } = listing.objects(&admission.principal, &bucket, list).await?;
+    let objects =
+        objects.into_iter().map(|(key, record)| ObjectJson::new(key, record, true).shown(&admission)).collect();
     Ok(Json(Page { objects, folders: common_prefixes, next }))
 }
 
@@ -216,23 +231,25 @@ pub struct VersionsOfKey {
 )]
 pub async fn versions(
     State(api): State<DriveApi>,
-    owner: Owner,
+    user: PageUser,
     Path(name): Path<String>,
     Document(ListOfKey { key, before }): Document<ListOfKey>,
 ) -> Result<Json<VersionsOfKey>> {
     let bucket = BucketName::parse(&name)?;
     let target = Target::Bucket { bucket: bucket.clone() };
     let said = [("prefix", key.as_str())];
-    let principal = owner.admit(&api, Operation::ListObjectVersions, target, &said).await?.principal;
+    let admission = user.admit(&api, Operation::ListObjectVersions, target, &said).await?;
     let after = match before {
         Some(version) => Some((key.clone(), versioning::parse_id(Some(&version))?)),
         None => None,
     };
     let list = ListVersions { prefix: key.clone(), delimiter: None, after: None, limit: OBJECTS_MAX };
-    let VersionPage { versions, next, .. } = api.services().listing.versions(&principal, &bucket, list, after).await?;
+    let VersionPage { versions, next, .. } =
+        api.services().listing.versions(&admission.principal, &bucket, list, after).await?;
     let has_more = next.is_some_and(|next| next.key == key);
     // The key itself comes before all longer ones.
-    let versions = versions.into_iter().take_while(|version| version.key == key).map(ObjectJson::from).collect();
+    let versions = versions.into_iter().take_while(|version| version.key == key);
+    let versions = versions.map(|version| ObjectJson::from(version).shown(&admission)).collect();
     Ok(Json(VersionsOfKey { versions, has_more }))
 }
 
@@ -254,7 +271,7 @@ pub struct Download {
 )]
 pub async fn download(
     State(api): State<DriveApi>,
-    owner: Owner,
+    user: PageUser,
     Path(bucket): Path<String>,
     Query(Download { key, version, inline }): Query<Download>,
     headers: HeaderMap,
@@ -263,8 +280,13 @@ pub async fn download(
     let conditions = conditions.filter_map(|name| Some((name.clone(), headers.get(&name)?.clone())));
     let sent = Sent { headers: conditions.collect(), ..Sent::default() };
     let version = version.map(|version| format!("?versionId={}", segment(&version))).unwrap_or_default();
-    let path = format!("/{}{version}", segment(&key));
-    let (head, body) = owner.run(&api, Method::GET, &bucket, &path, sent).await?.into_parts();
+    // An empty key would make it a request for the bucket.
+    let (bucket, _) = (BucketName::parse(&bucket)?, ObjectKey::parse(key.as_str())?);
+    let path = format!("/{bucket}/{}{version}", segment(&key));
+    let (head, body) = match user.run_anywhere(&api, Method::GET, &path, sent).await {
+        Ok(reply) => reply.into_parts(),
+        Err(error) => return Err(user.hide_missing(&api, &bucket, error).await),
+    };
     let mut response = Response::new(Body::new(body));
     *response.status_mut() = head.status;
     for name in [CONTENT_LENGTH, CONTENT_RANGE, CONTENT_ENCODING, ETAG, LAST_MODIFIED] {
@@ -328,7 +350,7 @@ struct DeletedObject {
 )]
 pub async fn delete(
     State(api): State<DriveApi>,
-    owner: Owner,
+    user: PageUser,
     Path(name): Path<String>,
     Document(DeleteMany { objects }): Document<DeleteMany>,
 ) -> Result<Json<DeletedMany>> {
@@ -337,7 +359,7 @@ pub async fn delete(
     }
     let bucket = BucketName::parse(&name)?;
     let target = Target::Bucket { bucket: bucket.clone() };
-    let admission = owner.admit(&api, Operation::DeleteObjects, target, &[]).await?;
+    let admission = user.admit(&api, Operation::DeleteObjects, target, &[]).await?;
     let permitted = |object: &Version| -> Result<Deletion> {
         let key = ObjectKey::parse(object.key.as_str())?;
         let deletion = Deletion { key, version: object.selector()?, condition: WriteCondition::None };
@@ -367,6 +389,7 @@ pub async fn delete(
 /// Restore a deleted object, or an older version of an object
 ///
 /// Without a `version`, the marks are removed that hide a deleted object. With one, it is copied and becomes the latest.
+/// Only the owner of the bucket can do this.
 #[utoipa::path(
     post, path = "/account/buckets/{bucket}/restore", tag = "buckets", operation_id = "restore_object",
     params(("bucket" = String, Path)), request_body = Version, security(("console" = [], "csrf" = [])),
@@ -377,22 +400,23 @@ pub async fn delete(
 )]
 pub async fn restore(
     State(api): State<DriveApi>,
-    owner: Owner,
+    user: PageUser,
     Path(name): Path<String>,
     Document(asked): Document<Version>,
 ) -> Result<Json<Done>> {
     let target = ObjectTarget { bucket: BucketName::parse(&name)?, key: ObjectKey::parse(asked.key.as_str())? };
+    user.require_own(&api, &target.bucket).await?;
     match &asked.version {
-        Some(version) => copy_over(&api, &owner, target, version).await?,
-        None => remove_marks(&api, &owner, target).await?,
+        Some(version) => copy_over(&api, &user, target, version).await?,
+        None => remove_marks(&api, &user, target).await?,
     }
     Ok(Json(Done {}))
 }
 
-async fn copy_over(api: &DriveApi, owner: &Owner, object: ObjectTarget, version: &str) -> Result<()> {
+async fn copy_over(api: &DriveApi, user: &PageUser, object: ObjectTarget, version: &str) -> Result<()> {
     let target = || Target::Object { bucket: object.bucket.clone(), key: object.key.as_str().to_owned() };
-    owner.admit(api, Operation::GetObject, target(), &[("versionId", version)]).await?;
-    let principal = owner.admit(api, Operation::PutObject, target(), &[]).await?.principal;
+    user.admit(api, Operation::GetObject, target(), &[("versionId", version)]).await?;
+    let principal = user.admit(api, Operation::PutObject, target(), &[]).await?.principal;
     let (selector, objects) = (versioning::parse_id(Some(version))?, &api.services().objects);
     for _ in 0..RESOLVE_ATTEMPTS_MAX {
         let source = objects.find(&principal, &object, selector).await?;
@@ -408,11 +432,11 @@ async fn copy_over(api: &DriveApi, owner: &Owner, object: ObjectTarget, version:
     Err(Error::Vanished.into())
 }
 
-async fn remove_marks(api: &DriveApi, owner: &Owner, object: ObjectTarget) -> Result<()> {
+async fn remove_marks(api: &DriveApi, user: &PageUser, object: ObjectTarget) -> Result<()> {
     let ObjectTarget { bucket, key } = object;
     let target = Target::Object { bucket: bucket.clone(), key: key.as_str().to_owned() };
     // The value only matters to a policy that compares it.
-    let principal = owner.admit(api, Operation::DeleteObject, target, &[("versionId", "")]).await?.principal;
+    let principal = user.admit(api, Operation::DeleteObject, target, &[("versionId", "")]).await?.principal;
     let list = ListVersions { prefix: key.as_str().to_owned(), delimiter: None, after: None, limit: OBJECTS_MAX };
     let versions = api.services().listing.versions(&principal, &bucket, list, None).await?.versions;
     let mut of_key =
@@ -453,7 +477,7 @@ pub struct LinkJson {
 
 /// Create a link with which anybody can download an object
 ///
-/// It is a presigned URL of S3, which cannot be revoked.
+/// It is a presigned URL of S3, with the rights that the user has at each download. It cannot be revoked.
 #[utoipa::path(
     post, path = "/account/buckets/{bucket}/link", tag = "buckets", operation_id = "link_to_object",
     params(("bucket" = String, Path)), request_body = LinkTo, security(("console" = [], "csrf" = [])),
@@ -461,7 +485,7 @@ pub struct LinkJson {
 )]
 pub async fn link(
     State(api): State<DriveApi>,
-    owner: Owner,
+    user: PageUser,
     Path(name): Path<String>,
     Origin(origin): Origin,
     Document(asked): Document<LinkTo>,
@@ -473,10 +497,13 @@ pub async fn link(
     let target = Target::Object { bucket: object.bucket.clone(), key: object.key.as_str().to_owned() };
     let version = asked.version.as_deref();
     let said: Vec<_> = version.map(|version| ("versionId", version)).into_iter().collect();
-    let principal = owner.admit(&api, Operation::GetObject, target, &said).await?.principal;
-    api.services().objects.find(&principal, &object, versioning::parse_id(version)?).await?;
+    let principal = user.admit(&api, Operation::GetObject, target, &said).await?.principal;
+    if let Err(error) = api.services().objects.find(&principal, &object, versioning::parse_id(version)?).await {
+        return Err(user.hide_missing(&api, &object.bucket, error.into()).await);
+    }
+    // The key is that of the user, not of the owner in whose name the object was found.
     let (base, key, life) =
-        (api.s3_address(&origin), api.drive_key(principal.user), Duration::from_secs(asked.seconds));
+        (api.s3_address(&origin), api.drive_key(user.principal.user), Duration::from_secs(asked.seconds));
     let signed = api.presigner().download(&base, &key, &object, version, life);
     let url = signed.map_err(|error| {
         tracing::error!(%error, "cannot presign the URL of an object");

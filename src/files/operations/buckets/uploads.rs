@@ -20,19 +20,22 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::files::entry_json::{Done, ErrorJson};
 use crate::files::error::{DriveError, Result};
-use crate::files::operations::buckets::Owner;
+use crate::files::operations::buckets::PageUser;
 use crate::files::operations::{resume_upload, upload as of_drive};
 use crate::files::request;
 use crate::files::router::DriveApi;
 use crate::files::text_form::UploadRange;
 use crate::percent::segment;
+use crate::s3::bucket::{acl, encryption};
 use crate::s3::checksum::request::{BodyChecksum, content_md5};
 use crate::s3::request::upload_id;
 use crate::s3::request_body::checksum_claim;
 use crate::s3::router::{Operation, Target};
 use crate::services::drive::parts_upload::PARTS_MAX;
+use crate::services::encryption::Encryption;
 use crate::services::multipart_service::{CompleteOptions, CreateOptions, UploadTarget};
 use crate::services::object_service::PutOptions;
+use crate::services::policy_service::{Admission, Guest};
 use crate::services::{Body, BodyClaims, BodyPiece, BucketName, Error, ObjectKey, ObjectTarget, Principal, Services};
 
 const MIB: u64 = 1 << 20;
@@ -98,21 +101,23 @@ pub struct Uploaded {
 )]
 pub async fn upload(
     State(api): State<DriveApi>,
-    owner: Owner,
+    user: PageUser,
     Path(bucket): Path<String>,
     request: Request,
 ) -> Result<Response> {
     let (head, body) = request.into_parts();
     let UploadQuery { upload_type, key, if_exists } = request::query(&head.uri)?;
     let target = ObjectTarget { bucket: BucketName::parse(&bucket)?, key: ObjectKey::parse(key)? };
-    let principal = owner.admit(&api, Operation::PutObject, s3_target(&target), &[]).await?.principal;
-    let (target, condition) = free_target(api.services(), &principal, target, if_exists).await?;
+    let (Admission { principal, guest, .. }, target, condition) = free_target(&api, &user, target, if_exists).await?;
+    encryption::require_for_new(guest.as_ref(), &Encryption::None)?;
+    let acl = acl::of_new_object(api.services(), &principal, guest.as_ref(), &target, &HeaderMap::new()).await?;
     let key = target.key.to_string();
     match upload_type.as_deref() {
         None | Some("media") => {
             let options = PutOptions {
                 headers: headers_of(request::content_type(&head.headers)),
                 condition,
+                acl,
                 ..PutOptions::default()
             };
             let body = sent_body(&head.headers, body, request::content_length(&head.headers))?;
@@ -120,7 +125,13 @@ pub async fn upload(
             Ok(Json(Uploaded { key }).into_response())
         }
         Some("resumable") => {
-            let location = begin(api.services(), &principal, target, condition, &head).await?;
+            let options = CreateOptions {
+                headers: headers_of(request::text(&head.headers, "x-upload-content-type")),
+                initiator: guest.as_ref().filter(|guest| !guest.is_owner()).and_then(Guest::user),
+                acl,
+                ..CreateOptions::default()
+            };
+            let location = begin(api.services(), &principal, (target, condition), options, &head).await?;
             Ok((StatusCode::OK, [(LOCATION, location)], Json(Uploaded { key })).into_response())
         }
         Some(other) => {
@@ -145,23 +156,24 @@ fn sent_body(headers: &HeaderMap, body: axum::body::Body, bytes: Option<u64>) ->
 
 /// Returns where to store the object, and the condition for it. Refuses an existing one before its data is sent.
 async fn free_target(
-    services: &Services,
-    principal: &Principal,
+    api: &DriveApi,
+    user: &PageUser,
     target: ObjectTarget,
     if_exists: IfExists,
-) -> Result<(ObjectTarget, WriteCondition)> {
-    let names = match if_exists {
-        IfExists::Replace => return Ok((target, WriteCondition::None)),
-        IfExists::Refuse => 1,
-        IfExists::Rename => NAMES_MAX,
-    };
+) -> Result<(Admission, ObjectTarget, WriteCondition)> {
+    let names = if if_exists == IfExists::Rename { NAMES_MAX } else { 1 };
     for number in 0..names {
         let key = ObjectKey::parse(numbered(target.key.as_str(), number))?;
         let candidate = ObjectTarget { bucket: target.bucket.clone(), key };
-        match services.objects.find(principal, &candidate, VersionSelector::Latest).await {
+        // A policy may allow a key, but not the same one with a number.
+        let admission = user.admit(api, Operation::PutObject, s3_target(&candidate), &[]).await?;
+        if if_exists == IfExists::Replace {
+            return Ok((admission, candidate, WriteCondition::None));
+        }
+        match api.services().objects.find(&admission.principal, &candidate, VersionSelector::Latest).await {
             Ok(_) => {}
             Err(Error::Refused(Refusal::NoSuchKey) | Error::DeleteMarker { .. }) => {
-                return Ok((candidate, WriteCondition::MustNotExist));
+                return Ok((admission, candidate, WriteCondition::MustNotExist));
             }
             Err(error) => return Err(error.into()),
         }
@@ -196,17 +208,13 @@ pub struct Session {
 async fn begin(
     services: &Services,
     principal: &Principal,
-    target: ObjectTarget,
-    condition: WriteCondition,
+    (target, condition): (ObjectTarget, WriteCondition),
+    options: CreateOptions,
     head: &Parts,
 ) -> Result<String> {
     let size = of_drive::announced(&head.headers)?.filter(|size| *size > 0).ok_or_else(|| {
         DriveError::invalid("a `resumable` upload must begin with the size of the object in X-Upload-Content-Length")
     })?;
-    let options = CreateOptions {
-        headers: headers_of(request::text(&head.headers, "x-upload-content-type")),
-        ..CreateOptions::default()
-    };
     let ObjectTarget { bucket, key } = target.clone();
     let upload = services.multipart.create(principal, target, options).await?.upload;
     let origin = request::origin(&head.uri, &head.headers);
@@ -260,7 +268,7 @@ fn received(parts: &[PartRecord]) -> u64 {
 )]
 pub async fn resume(
     State(api): State<DriveApi>,
-    owner: Owner,
+    user: PageUser,
     Path((bucket, upload)): Path<(String, String)>,
     Query(session): Query<Session>,
     request: Request,
@@ -268,7 +276,7 @@ pub async fn resume(
     let (head, body) = request.into_parts();
     let target = session.target(&bucket, &upload)?;
     let said = [("uploadId", upload.as_str())];
-    let principal = owner.admit(&api, Operation::UploadPart, s3_target(&target.target), &said).await?.principal;
+    let principal = user.admit(&api, Operation::UploadPart, s3_target(&target.target), &said).await?.principal;
     let range = request::text(&head.headers, CONTENT_RANGE.as_str()).and_then(UploadRange::parse);
     match range {
         None => return Err(DriveError::invalid("Content-Range must be `bytes first-last/total` or `bytes */total`")),
@@ -283,6 +291,10 @@ pub async fn resume(
                 return Ok(resume_upload::incomplete(last + 1));
             }
         }
+    }
+    // Parts are looked up for the user, who so could complete what somebody else began.
+    if api.services().multipart.find(&principal, &target).await?.is_some() {
+        user.admit(&api, Operation::ListParts, s3_target(&target.target), &said).await?;
     }
     finish(api.services(), &principal, &session, target).await
 }
@@ -324,14 +336,14 @@ async fn finish(
 )]
 pub async fn cancel(
     State(api): State<DriveApi>,
-    owner: Owner,
+    user: PageUser,
     Path((bucket, upload)): Path<(String, String)>,
     Query(session): Query<Session>,
 ) -> Result<Json<Done>> {
     let target = session.target(&bucket, &upload)?;
     let said = [("uploadId", upload.as_str())];
     let operation = Operation::AbortMultipartUpload;
-    let principal = owner.admit(&api, operation, s3_target(&target.target), &said).await?.principal;
+    let principal = user.admit(&api, operation, s3_target(&target.target), &said).await?.principal;
     api.services().multipart.abort(&principal, target, None).await?;
     Ok(Json(Done {}))
 }

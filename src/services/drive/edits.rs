@@ -1,0 +1,86 @@
+//! Edits: what a program saves that holds a file open for long, and cannot merge it with changes of others.
+//! Invariant: a save replaces only the revision that the program has seen. Every other save is kept as a copy.
+
+use onggi_cluster::metadata::outcome::{EntryChanged, Refusal};
+use onggi_cluster::metadata::tree::command::{At, WriteMode};
+use onggi_cluster::metadata::tree::{RevisionRecord, TreePath};
+
+use super::DriveService;
+use super::actor::{Actor, Renaming};
+use super::attributes::Attributes;
+use super::entries::Entry;
+use super::links::Membership;
+use super::name;
+use super::new_file::{FileClaims, FileTarget};
+use super::session::Pieces;
+use crate::services::Principal;
+use crate::services::error::{Error, Result};
+
+/// Conflicted copies among which the program's own is sought.
+const COPIES_MAX: u32 = 20;
+/// No file has it, so an update of it changes no file.
+const NO_REVISION: u64 = u64::MAX;
+
+impl DriveService {
+    pub async fn may_edit(&self, actor: &Actor) -> Result<bool> {
+        self.read_within(actor, |_, reach| Ok(reach.is_editors())).await
+    }
+
+    /// Stores new contents of `file`, or of the conflicted copy that an earlier save has made. `user` is who acts.
+    pub async fn save_edit(
+        &self,
+        (user, actor): (&Principal, &Actor),
+        file: &Entry,
+        was_seen: impl Fn(&RevisionRecord) -> bool,
+        (claims, pieces): (FileClaims, Pieces),
+    ) -> Result<EntryChanged> {
+        let head = &file.record.file().ok_or(Error::Refused(Refusal::NotAFile))?.head;
+        let is_alone =
+            actor.member.is_some() && matches!(self.membership(actor).await?, Membership::Stands { file: Some(_), .. });
+        let path = name::tree_path(&file.path)?;
+        let target = |path, rev, autorename| FileTarget {
+            path,
+            revises: None,
+            mode: WriteMode::Update { rev },
+            autorename,
+            client_modified_ms: None,
+            media_type: head.headers.content_type.clone(),
+            attributes: Attributes::default(),
+        };
+        if was_seen(head) {
+            return self.put_file(actor, target(path, head.rev, !is_alone), claims, pieces).await;
+        }
+        // Members of a single file cannot make another one beside it.
+        let actor = match is_alone {
+            true => &Actor::new(user.clone(), actor.device.clone()),
+            false => actor,
+        };
+        let (path, rev) = self.copy_seen(actor, &path, was_seen).await?.unwrap_or((path, NO_REVISION));
+        self.put_file(actor, target(path, rev, true), claims, pieces).await
+    }
+
+    /// Looks at `path` and the names that its conflicted copies get today.
+    async fn copy_seen(
+        &self,
+        actor: &Actor,
+        path: &TreePath,
+        was_seen: impl Fn(&RevisionRecord) -> bool,
+    ) -> Result<Option<(TreePath, u64)>> {
+        let (Some(rename), Some((own_name, folder))) =
+            (actor.auto_rename(path, Renaming::Conflict, false), path.split_last())
+        else {
+            return Ok(None);
+        };
+        let names = [own_name.clone()].into_iter().chain((1..=COPIES_MAX).map(|number| rename.name(number)));
+        let paths: Vec<TreePath> = names.map(|name| [folder, &[name]].concat()).collect();
+        let found = self.read_within(actor, move |view, reach| {
+            let mut heads = Vec::new();
+            for path in &paths {
+                let entry = reach.find(view, &At::Path(path.clone()))?;
+                heads.extend(entry.and_then(|entry| Some((path.clone(), entry.record.file()?.head.clone()))));
+            }
+            Ok(heads)
+        });
+        Ok(found.await?.into_iter().find(|(_, head)| was_seen(head)).map(|(path, head)| (path, head.rev)))
+    }
+}
