@@ -285,6 +285,58 @@ test('a full bucket goes when its name is typed', async () => {
   assert.equal(await page.locator('main li:has-text("photos")').count(), 0)
 })
 
+test('a bucket of somebody else is opened by its name, and offers what is allowed', async () => {
+  await create('team')
+  await give(file('plan.txt', 'of ana'))
+  await ana.hasUploaded('plan.txt')
+  const rule = (Action, rest, Condition) => ({ Effect: 'Allow', Principal: '*', Action, Resource: `arn:aws:s3:::team${rest}`, Condition })
+  const Statement = [rule('s3:ListBucket', '', { StringEquals: { 's3:prefix': '' } }), rule('s3:GetObject', '/*'), rule('s3:PutObject', '/inbox/*')]
+  const { csrf } = await (await ana.page.request.get(`${node.web}/console/session`)).json()
+  assert.ok((await ana.page.request.put(`${node.web}/account/buckets/team/settings/policy`, { headers: { 'X-Onggi-CSRF': csrf }, data: { Statement } })).ok())
+
+  const guest = { name: 'gil', password: 'a guest at the kiln' }
+  node.takeIn(guest)
+  const gil = await browser.person()
+  const { page } = gil
+  await gil.signIn(node, guest)
+  const open = async (name) => {
+    await page.click('nav >> text=Buckets')
+    await gil.clicks('Open by name')
+    await page.fill('dialog input', name)
+    await gil.clicks('Open')
+  }
+  await open('scratch')
+  await page.waitForSelector('dialog >> text=ask its owner')
+  await gil.checkAccessibility('opening by name')
+  await page.keyboard.press('Escape')
+
+  let hold
+  const held = new Promise((resolve) => (hold = resolve))
+  await page.route('**/team/list', hold)
+  await open('team')
+  await page.waitForSelector('[role=grid][aria-busy=true] ~ .grey i')
+  await (await held).continue()
+  await page.unroute('**/team/list')
+  await page.waitForSelector('text=of somebody else')
+  assert.equal(await page.locator('.grey, button:has-text("Upload"), button:has-text("Settings")').count(), 0)
+  await page.getByText('plan.txt', { exact: true }).click()
+  const address = await page.getByRole('link', { name: 'Download' }).getAttribute('href')
+  assert.equal(await (await page.request.get(node.web + address)).text(), 'of ana')
+  assert.equal(await page.locator('dialog button:has-text("Delete")').count(), 0)
+  await page.keyboard.press('Escape')
+
+  await open('s3://team/inbox')
+  await page.waitForSelector('text=You may upload files here')
+  await page.setInputFiles('input[data-role=files]', file('gift.txt', 'of gil'))
+  await gil.hasUploaded('gift.txt')
+  assert.equal(String(await read('team', 'inbox/gift.txt')), 'of gil')
+  await page.click('nav >> text=Buckets')
+  await gil.clicks('Take team off this list')
+  assert.deepEqual(await gil.card('Buckets of others').getByRole('link').allTextContents(), ['team/inbox'])
+  gil.isContent()
+  await gil.context.close()
+})
+
 for (const [device, options] of Object.entries({ phone: { viewport: { width: 390, height: 800 }, hasTouch: true, isMobile: true }, desk: { viewport: { width: 1440, height: 900 } } })) {
   test(`nothing is cut off on a ${device}`, async () => {
     const person = await browser.person({ ...options, colorScheme: device === 'phone' ? 'dark' : 'light' })

@@ -130,8 +130,8 @@ test('what the browser cannot show says so, and old Korean text is readable', as
   )
   for (const name of ['6.heic', '7.mp4', '8.txt', '9\ufffdgpj.exe']) await ana.sees(name)
   await ana.row('6.heic').getByText('6.heic').click()
-  for (const name of ['6.heic', '7.mp4']) {
-    await ana.page.locator('dialog', { hasText: name }).getByText('this browser cannot show the file').waitFor()
+  for (const [name, why] of [['6.heic', 'the server could not convert it'], ['7.mp4', 'this browser cannot show the file']]) {
+    await ana.page.locator('dialog', { hasText: name }).getByText(why).waitFor()
     await ana.page.keyboard.press('ArrowRight')
   }
   assert.equal(await ana.page.textContent('dialog pre'), '옹기 똠')

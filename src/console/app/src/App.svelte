@@ -34,7 +34,7 @@
     {#if route.page === 'drive'}
       <Drive path={route.path} />
     {:else if route.page === 'buckets'}
-      {#await import('./pages/Buckets.svelte') then { default: Buckets }}<Buckets />{:catch error}{@render failed(error)}{/await}
+      {#await import('./pages/Buckets.svelte') then { default: Buckets }}<Buckets {user} />{:catch error}{@render failed(error)}{/await}
     {:else if route.page === 'bucket'}
       {#key route.name}
         {#if route.settings}

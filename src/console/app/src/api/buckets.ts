@@ -51,6 +51,9 @@ export interface Deleted {
   error: string | null
 }
 
+/** What the user may do in a folder of a bucket, which may be of somebody else. */
+export type Rights = Record<'list' | 'list_versions' | 'upload' | 'delete' | 'delete_versions', boolean>
+
 /** A setting, by its name in S3. */
 export type Setting = 'cors' | 'encryption' | 'lifecycle' | 'notification' | 'object-lock' | 'policy' | 'replication' | 'tagging' | 'versioning' | 'website'
 
@@ -62,6 +65,7 @@ export const buckets = async () => (await call<{ buckets: Bucket[] }>('GET', '/a
 export const createBucket = (bucket: { name: string; versioning: boolean; object_lock: boolean }) => call('POST', '/account/buckets', bucket)
 export const deleteBucket = (name: string, withObjects: boolean) => call('DELETE', at(name, withObjects ? '?with_objects=true' : ''))
 
+export const rights = (bucket: string, folder: string) => call<Rights>('GET', at(bucket, `/rights?${new URLSearchParams({ folder })}`))
 export const list = (bucket: string, wish: { prefix: string; after?: string; recursive?: boolean; deleted?: boolean }, signal?: AbortSignal) =>
   post<ObjectPage>(bucket, 'list', wish, signal)
 export const versions = (bucket: string, key: string, before?: string) =>

@@ -100,6 +100,9 @@ export function contentAddress(path: string, options: { rev?: string; inline?: b
   return `/files/download?${query}`
 }
 
+export const officeEndings = async () => (await call<{ endings: string[] }>('GET', '/files/office/types')).endings
+export const officeAddress = (id: string) => `/files/office?${naming(id)}`
+
 /** The URL has the id instead of the path, so that a renamed picture is not loaded again. */
 export const thumbnailAddress = ({ id, rev }: FileEntry, size: 'small' | 'large') => `/files/thumbnail?${naming(id)}&rev=${rev}&size=${size}`
 

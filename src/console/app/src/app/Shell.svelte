@@ -4,6 +4,7 @@
   import * as account from '../api/account'
   import type { Account as AccountInfo, Entry } from '../api/types'
   import { remove } from '../folder/actions'
+  import { office } from '../folder/office.svelte'
   import { dragged } from '../folder/selection.svelte'
   import { shared } from '../folder/shared.svelte'
   import { stars } from '../folder/stars.svelte'
@@ -69,6 +70,7 @@
   })
 
   $effect(() => repeat(SHARES_MS, () => shared.load().then(tellOfShares, () => {})))
+  $effect(() => repeat(SHARES_MS, () => office.load()))
   shared.belongTo(untrack(() => user))
   void stars.load().catch(() => {})
 
@@ -249,11 +251,6 @@
     color: var(--clay-strong);
     background: var(--clay-tint);
   }
-  nav .apart {
-    margin-top: var(--gap-2);
-    padding-top: var(--gap-2);
-    border-top: 1px solid var(--line);
-  }
   .takes {
     outline: 1px dashed var(--line-strong);
     outline-offset: -2px;
@@ -276,6 +273,11 @@
     border-radius: 1rem;
   }
   @media (min-width: 48.01rem) {
+    nav .apart {
+      margin-top: var(--gap-2);
+      padding-top: var(--gap-2);
+      border-top: 1px solid var(--line);
+    }
     li a {
       min-height: var(--target-small);
     }

@@ -30,14 +30,17 @@
     /** Called near the end of the entries, if there are more. */
     more?: () => void
     tiles?: boolean
+    /** Grey rows then stand in until there are entries. */
+    isLoading?: boolean
     picturesOf?: (entry: Entry) => string[]
     empty: Snippet
   }
-  const { entries, selection, order, sort, open, key, items, dropInto, receive, placeOf, more, tiles = false, picturesOf, empty }: Props = $props()
+  const { entries, selection, order, sort, open, key, items, dropInto, receive, placeOf, more, tiles = false, isLoading = false, picturesOf, empty }: Props = $props()
 
   const LIST: Layout = { columns: 1, height: 48 }
   const TILE_WIDTH = 150
   const TILE_HEIGHT = 168
+  const GREY_WIDTHS = [34, 22, 41, 27, 18, 31]
   const HELD_MS = 500
   /** On touch screens, a long press selects an entry, and taps then select others. */
   const byTouch = matchMedia('(hover: none)').matches
@@ -206,6 +209,7 @@
     tabindex="0"
     aria-label={t('nav_files')}
     aria-rowcount={entries.length + 1}
+    aria-busy={isLoading}
     aria-multiselectable="true"
     aria-activedescendant={activeIsDrawn ? `${grid}-${selection.active}` : undefined}
     {onkeydown}
@@ -271,7 +275,11 @@
       </div>
     </div>
   </div>
-  {#if entries.length === 0}<div class="empty">{@render empty()}</div>{/if}
+  {#if entries.length === 0 && isLoading}
+    <div class="grey" aria-hidden="true">
+      {#each GREY_WIDTHS as percent (percent)}<div style:height="{LIST.height}px"><i></i><i style:width="{percent}%"></i></div>{/each}
+    </div>
+  {:else if entries.length === 0}<div class="empty">{@render empty()}</div>{/if}
 </div>
 {#if menuAt && items}<ContextMenu {items} {...menuAt} close={closeMenu} />{/if}
 
@@ -355,6 +363,31 @@
   }
   .size {
     text-align: end;
+  }
+  /* They come late, so that a folder that is there at once does not flicker. */
+  .grey {
+    position: absolute;
+    inset: 2.5rem 0 0;
+    pointer-events: none;
+    animation: appear 0.2s 0.1s backwards;
+  }
+  .grey div {
+    display: flex;
+    align-items: center;
+    gap: var(--gap-3);
+    padding: 0 var(--gap-4);
+    border-bottom: 1px solid var(--line);
+  }
+  .grey i {
+    width: 1.25rem;
+    height: 1rem;
+    background: var(--line);
+    border-radius: var(--radius);
+  }
+  @keyframes appear {
+    from {
+      opacity: 0;
+    }
   }
   .empty {
     position: absolute;

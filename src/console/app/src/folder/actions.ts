@@ -10,7 +10,8 @@ import { t } from '../words/words'
 import { download } from './archives'
 import type { Item } from './EntryMenu.svelte'
 import { folder } from './folder.svelte'
-import { isEditable } from './kind'
+import { isEditable, kindOf } from './kind'
+import { office } from './office.svelte'
 import { child, isWithin, parentOf } from './path'
 import { shared } from './shared.svelte'
 import { stars } from './stars.svelte'
@@ -69,7 +70,9 @@ export const toggleStars = (entries: Entry[]) =>
   attempt(() => stars.set(entries.filter(({ path }) => !isShared(path)), !stars.areOnAll(entries)))
 
 export function open(entry: Entry, among: Entry[]): void {
-  if (entry.type === 'folder') router.go(driveAddress(entry.path))
+  if (entry.type === 'folder') return router.go(driveAddress(entry.path))
+  const inOffice = kindOf(entry) === 'other' && office.opener(entry)
+  if (inOffice) inOffice()
   else dialogs.open = { is: 'preview', entry, among }
 }
 
@@ -98,8 +101,11 @@ export function menuOf(entries: Entry[], among: Entry[]): Item[] {
   const isInFolder = among === folder.entries
   const isAll = isInFolder && !folder.loading && entries.length === among.length
   const edit = file && editorOf(file)
+  const inOffice = file && office.opener(file)
+  const isOfOffice = inOffice && kindOf(file) === 'other'
   const all: (Item | false | undefined)[] = [
-    file && { word: 'preview', icon: 'eye', run: () => (dialogs.open = { is: 'preview', entry: file, among }) },
+    file && !isOfOffice && { word: 'preview', icon: 'eye', run: () => (dialogs.open = { is: 'preview', entry: file, among }) },
+    inOffice && { word: isOfOffice ? 'open' : 'office_open', icon: 'text', run: inOffice, isExtra: !isOfOffice },
     edit && { word: 'edit', icon: 'text', run: edit, isExtra: true },
     { word: 'download', icon: 'download', run: () => download(entries, { file: files.contentAddress, archive: files.archiveAddress }, isAll) },
     one && !isInFolder && { word: 'show_folder', icon: 'folder', run: () => router.go(driveAddress(parentOf(one.path))), isExtra: true },

@@ -6,7 +6,7 @@ import { kindOf } from './kind'
 export type ThumbnailOf = (file: FileEntry, size: 'small' | 'large') => string
 
 /** The types of which the server makes thumbnails, if it has the programs. */
-const SMALL = /^(image\/(jpeg|png|gif|webp|tiff|bmp)|video\/|application\/pdf)/
+const SMALL = /^(image\/(jpeg|png|gif|webp|tiff|bmp|hei[cf]|avif)|video\/|application\/pdf)/
 /** Limit for an original in the place of a small thumbnail. */
 const ORIGINAL_BYTES_MAX = 4_000_000
 /** From this size on, a preview begins with the thumbnail. */
@@ -21,11 +21,11 @@ export function picturesOf(entry: Entry): string[] {
   return [...thumbnails(entry, files.thumbnailAddress), ...(isSmallImage ? [files.contentAddress(entry.id, { rev: entry.rev, inline: true })] : [])]
 }
 
-/** For the preview of an image. Most browsers cannot show TIFF, and a thumbnail would stop an animation. */
+/** For the preview of an image. Most browsers cannot show TIFF or HEIC, and a thumbnail would stop an animation. */
 export function previewsOf(file: FileEntry, original: string, of: ThumbnailOf | undefined, isZoomed: boolean): string[] {
   const large = of ? thumbnails(file, of, 'large') : []
   const isHeavy = !isZoomed && file.size > HEAVY_BYTES && !/gif|webp/.test(file.mime_type)
-  return isHeavy || file.mime_type === 'image/tiff' ? [...large, original] : [original, ...large]
+  return isHeavy || /tiff|hei[cf]/.test(file.mime_type) ? [...large, original] : [original, ...large]
 }
 
 /** Pictures that are loaded at once. The others wait here, where they can be dropped when they leave the screen. */

@@ -34,7 +34,11 @@
   const objects = new Objects()
   const selection = new Selection()
 
-  let bucket = $state.raw<api.Bucket | null>(null)
+  const ALL: api.Rights = { list: true, list_versions: true, upload: true, delete: true, delete_versions: true }
+
+  /** `null` if it is none of the user's own; `undefined` until that is known. */
+  let bucket = $state.raw<api.Bucket | null>()
+  let ofGuest = $state.raw<Partial<api.Rights>>({})
   let begins = $state('')
   let deleted = $state(false)
   let naming = $state(false)
@@ -45,7 +49,10 @@
   let fileInput = $state<HTMLInputElement>()
   let folderInput = $state<HTMLInputElement>()
 
+  const isGuest = $derived(bucket === null)
+  const may = $derived(isGuest ? ofGuest : ALL)
   const keepsVersions = $derived(bucket?.versioning === 'enabled')
+  const isForUploadsOnly = $derived(isGuest && may.upload && !may.list && !deleted)
   const door = $derived(intoBucket(user, name, keepsVersions))
   const entries = $derived(objects.entries ?? [])
   const chosen = $derived(selection.entries(entries))
@@ -69,6 +76,12 @@
   const refresh = () => Promise.allSettled([objects.refresh(), loadBucket(name)])
 
   $effect(() => void attempt(() => loadBucket(name)))
+  $effect(() => {
+    if (!isGuest) return
+    const asked = folder
+    const take = (rights: Partial<api.Rights>) => asked === folder && (ofGuest = rights)
+    void api.rights(name, asked).then(take, () => take({}))
+  })
   $effect(() => {
     void [name, folder]
     untrack(() => {
@@ -104,8 +117,8 @@
     const all: (Item | false | undefined)[] = [
       one && { word: 'object_details', icon: 'eye', run: () => open(one) },
       isOfFiles && gone.length === 0 && { word: 'download', icon: 'download', run: () => download(chosen) },
-      gone.length === chosen.length && { word: 'trash_restore', icon: 'history', run: () => void restore(gone) },
-      gone.length === 0 && { word: 'delete', icon: 'trash', run: () => void remove(chosen), danger: true },
+      !isGuest && gone.length === chosen.length && { word: 'trash_restore', icon: 'history', run: () => void restore(gone) },
+      may.delete && gone.length === 0 && { word: 'delete', icon: 'trash', run: () => void remove(chosen), danger: true },
     ]
     return all.filter((item) => !!item)
   })
@@ -148,7 +161,7 @@
     removal = null
     if (running.problem) toasts.failed(new ApiError(400, 'invalid', running.problem))
     const undo = { text: t('undo'), run: () => void attempt(() => bringBack(running)).then(changed) }
-    const canUndo = running.marks.length > 0 && running.marks.length <= COUNTED_MAX
+    const canUndo = may.delete_versions && running.marks.length > 0 && running.marks.length <= COUNTED_MAX
     if (running.count > 0) toasts.say(t('objects_deleted', { count: running.count }), canUndo ? undo : undefined)
     await changed()
   }
@@ -160,9 +173,9 @@
 
   function key(event: KeyboardEvent, entries: Entry[]) {
     const control = event.ctrlKey || event.metaKey
-    if (event.key === 'Delete' && entries.length > 0 && !entries.some(isDeleted)) void remove(entries)
+    if (event.key === 'Delete' && may.delete && entries.length > 0 && !entries.some(isDeleted)) void remove(entries)
     else if (event.key === 'Backspace') router.go(steps.at(-2)?.address ?? '/buckets')
-    else if (event.key === 'u' && !control) fileInput?.click()
+    else if (event.key === 'u' && may.upload && !control) fileInput?.click()
     else return
     event.preventDefault()
   }
@@ -195,20 +208,24 @@
   <input type="search" aria-label={t('objects_begin')} placeholder={t('objects_begin_short')} bind:value={begins} />
   <span class="icons">
     <IconButton icon="retry" label={t('objects_refresh')} onclick={refresh} />
-    <IconButton icon="plus" label={t('new_folder')} onclick={() => (naming = true)} />
+    {#if may.upload}<IconButton icon="plus" label={t('new_folder')} onclick={() => (naming = true)} />{/if}
   </span>
-  {#if keepsVersions || bucket?.versioning === 'suspended'}
+  {#if keepsVersions || bucket?.versioning === 'suspended' || (isGuest && may.list_versions)}
     <Button aria-pressed={deleted} onclick={() => (deleted = !deleted)}><Icon name="history" size={18} />{@render word(deleted ? 'objects_hide_deleted' : 'objects_show_deleted')}</Button>
   {/if}
-  <Button onclick={() => router.go(connectAddress(name))}><Icon name="plug" size={18} />{@render word('nav_connect')}</Button>
-  <Button onclick={() => router.go(settingsAddress(name))}><Icon name="sliders" size={18} />{@render word('bucket_settings')}</Button>
-  <Button onclick={() => folderInput?.click()}><Icon name="folder" size={18} />{@render word('upload_folder')}</Button>
-  <Button weight="main" onclick={() => fileInput?.click()}><Icon name="upload" size={18} />{t('upload_files')}</Button>
+  {#if !isGuest}
+    <Button onclick={() => router.go(connectAddress(name))}><Icon name="plug" size={18} />{@render word('nav_connect')}</Button>
+    <Button onclick={() => router.go(settingsAddress(name))}><Icon name="sliders" size={18} />{@render word('bucket_settings')}</Button>
+  {/if}
+  {#if may.upload}
+    <Button onclick={() => folderInput?.click()}><Icon name="folder" size={18} />{@render word('upload_folder')}</Button>
+    <Button weight="main" onclick={() => fileInput?.click()}><Icon name="upload" size={18} />{t('upload_files')}</Button>
+  {/if}
 </FolderBar>
 <input type="file" multiple hidden bind:this={fileInput} onchange={picked} data-role="files" />
 <input type="file" webkitdirectory hidden bind:this={folderInput} onchange={picked} data-role="folder" />
 
-{#if objects.error}
+{#if objects.error && !isForUploadsOnly}
   <p class="problem" role="alert">{problemOf(objects.error)} <Button onclick={() => objects.refresh()}>{t('try_again')}</Button></p>
 {/if}
 <EntryGrid
@@ -220,18 +237,19 @@
   order={objects.isWhole ? objects.order : undefined}
   sort={objects.isWhole ? (order) => objects.sort(order) : undefined}
   more={objects.more}
+  isLoading={objects.entries === null && !objects.error}
   placeOf={(entry) => (isDeleted(entry) ? t('object_deleted') : '')}
-  receive={(entry, data) => receive(`/${entry.path}`.slice(0, -1), data, door)}
+  receive={may.upload ? (entry, data) => receive(`/${entry.path}`.slice(0, -1), data, door) : undefined}
 >
   {#snippet empty()}
     {#if objects.entries === null}
-      {#if !objects.error}<p>{t('loading')}</p>{/if}
+      {#if isForUploadsOnly}<Jar size={64} /><p>{t('bucket_uploads_only')}</p>{/if}
     {:else if begins}
       <p>{t('objects_none_begin', { text: begins })}</p>
     {:else}
       <Jar size={64} />
       <p><strong>{t('folder_empty')}</strong></p>
-      <p>{t('folder_empty_hint')}</p>
+      {#if may.upload}<p>{t('folder_empty_hint')}</p>{/if}
     {/if}
   {/snippet}
 </EntryGrid>
@@ -241,17 +259,21 @@
     <Button onclick={() => removal?.stop()}>{t('stop')}</Button>
   {:else if objects.entries}
     {t(objects.hasMore ? 'entries_first' : 'entries', { count: entries.length })}
-    {#if bucket}
+    {#if isGuest}
+      <span class="whole"><em>{t('bucket_of_other')}</em></span>
+    {:else if bucket}
       <span class="whole">{t('bucket_whole', { size: bytes(bucket.bytes) })}{#each marksOf(bucket) as mark (mark)}{' '}<em>{mark}</em>{/each}</span>
     {/if}
+  {:else if !objects.error}
+    {t('loading')}
   {/if}
 </p>
 
-<DropZone folder={target} name={title} {door} />
+{#if may.upload}<DropZone folder={target} name={title} {door} />{/if}
 
 {#if naming}<NameDialog title={t('new_folder')} label={t('new_folder_name')} submit={enter} close={() => (naming = false)} />{/if}
 {#if shown}
-  <ObjectPanel bucket={name} object={shown} among={entries} close={() => (shown = null)} {changed} remove={(entry) => ((shown = null), void remove([entry]))} />
+  <ObjectPanel bucket={name} object={shown} among={entries} {may} {isGuest} close={() => (shown = null)} {changed} remove={(entry) => ((shown = null), void remove([entry]))} />
 {/if}
 {#if unwanted}
   {@const { entries, count } = unwanted}

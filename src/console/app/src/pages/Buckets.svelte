@@ -1,28 +1,35 @@
-<!-- The buckets of the user, and a form for a new one. -->
+<!-- The buckets of the user, those of others that they have opened, and a form for a new one. -->
 <script lang="ts">
+  import { untrack } from 'svelte'
   import { usage } from '../api/account'
   import * as api from '../api/buckets'
   import { bucketAddress, router } from '../app/route.svelte'
   import { attempt } from '../folder/actions'
+  import { keepOpened, opened, parsePlace } from '../folder/opened'
   import { isBucketName } from '../panels/limits'
   import { marksOf } from '../panels/marks'
+  import OpenBucket from '../panels/OpenBucket.svelte'
   import Usage from '../panels/Usage.svelte'
   import Button from '../ui/Button.svelte'
   import Card from '../ui/Card.svelte'
   import Dialog from '../ui/Dialog.svelte'
   import Field from '../ui/Field.svelte'
+  import IconButton from '../ui/IconButton.svelte'
   import Jar from '../ui/Jar.svelte'
   import Page from '../ui/Page.svelte'
   import Row from '../ui/Row.svelte'
   import { inWords } from '../words/errors'
   import { bytes, shortDate, t } from '../words/words'
 
+  const { user }: { user: string } = $props()
   /** From this number on, there is a field to find one. */
   const MANY = 12
   let buckets = $state.raw<api.Bucket[] | null>(null)
   let error = $state.raw<unknown>(null)
   let filter = $state('')
   let adding = $state(false)
+  let opening = $state(false)
+  let ofOthers = $state.raw(untrack(() => opened(user)))
   let wish = $state({ name: '', versioning: false, object_lock: false })
   let tried = $state(false)
   let input = $state<HTMLInputElement>()
@@ -42,6 +49,10 @@
 
   $effect(() => input?.focus())
 
+  function remember(place: string) {
+    if (!buckets?.some(({ name }) => name === parsePlace(place).name)) keepOpened(user, [place, ...ofOthers])
+  }
+
   async function create(event: SubmitEvent) {
     event.preventDefault()
     tried = true
@@ -53,7 +64,10 @@
 
 <Page title={t('nav_buckets')}>
   {#snippet actions()}
-    <Button weight="main" onclick={() => (adding = true)}>{t('bucket_new')}</Button>
+    <div class="buttons">
+      <Button onclick={() => (opening = true)}>{t('bucket_open')}</Button>
+      <Button weight="main" onclick={() => (adding = true)}>{t('bucket_new')}</Button>
+    </div>
   {/snippet}
   {#if error}
     <p role="alert">{inWords(error)} <Button onclick={load}>{t('try_again')}</Button></p>
@@ -80,12 +94,24 @@
         {/each}
       </ul>
     </Card>
+    {#if ofOthers.length > 0}
+      <Card title={t('buckets_of_others')}>
+        <ul>
+          {#each ofOthers as place (place)}
+            <Row name={place.slice(0, -1)} address={parsePlace(place).address} note="">
+              <IconButton icon="close" label={t('bucket_forget', { name: place.slice(0, -1) })} onclick={() => (ofOthers = keepOpened(user, ofOthers.filter((other) => other !== place)))} />
+            </Row>
+          {/each}
+        </ul>
+      </Card>
+    {/if}
     <Card title={t('usage')}><Usage load={usage} /></Card>
   {:else if !error}
     <p role="status">{t('loading')}</p>
   {/if}
 </Page>
 
+{#if opening}<OpenBucket found={remember} close={() => (opening = false)} />{/if}
 {#if adding}
   <Dialog title={t('bucket_new')} close={() => (adding = false)}>
     <form onsubmit={create}>
@@ -104,10 +130,17 @@
     display: grid;
     justify-items: center;
     gap: var(--gap-3);
-    max-width: 30rem;
-    margin: var(--gap-6) auto;
+    max-width: 46rem;
+    margin: var(--gap-6) 0;
     text-align: center;
     color: var(--ink-soft);
+  }
+  .none p {
+    max-width: 30rem;
+  }
+  .buttons {
+    display: flex;
+    gap: var(--gap-2);
   }
   ul > :global(li:first-child) {
     border-top: 0;

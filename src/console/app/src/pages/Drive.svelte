@@ -136,9 +136,10 @@
   receive={(entry, data) => receive(entry.path, data)}
   tiles={view.tiles}
   {picturesOf}
+  isLoading={folder.loading}
 >
   {#snippet empty()}
-    {#if folder.loading}<p>{t('loading')}</p>{:else if !folder.error}
+    {#if !folder.error}
       <Jar size={64} />
       <p><strong>{t('folder_empty')}</strong></p>
       <p>{t('folder_empty_hint')}</p>

@@ -24,3 +24,9 @@
     {/if}
   </Card>
 </Page>
+
+<style>
+  ul > :global(li:first-child) {
+    border-top: 0;
+  }
+</style>

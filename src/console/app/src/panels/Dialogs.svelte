@@ -4,6 +4,7 @@
   import { dialogs } from '../app/dialogs.svelte'
   import { toasts } from '../app/toasts.svelte'
   import * as actions from '../folder/actions'
+  import { office } from '../folder/office.svelte'
   import Conflict from '../upload/Conflict.svelte'
   import FilesFromApps from '../upload/FilesFromApps.svelte'
   import { t } from '../words/words'
@@ -36,7 +37,7 @@
 {:else if open?.is === 'versions'}
   <Versions entry={open.entry} {close} />
 {:else if open?.is === 'preview'}
-  <Preview entry={open.entry} among={open.among} {close} editorOf={actions.editorOf} thumbnailOf={thumbnailAddress} />
+  <Preview entry={open.entry} among={open.among} {close} editorOf={actions.editorOf} officeOf={(file) => office.opener(file)} thumbnailOf={thumbnailAddress} />
 {:else if open?.is === 'edit'}
   {@const { entry } = open}
   {#await import('./Editor.svelte').catch(unloaded) then loaded}{#if loaded}<loaded.default {entry} {close} />{/if}{/await}

@@ -1,18 +1,18 @@
 <!-- Shows a picture, a video or a sound with the browser's own elements, or says that the browser cannot. -->
 <script lang="ts">
   import Picture from '../folder/Picture.svelte'
-  import { harmless, t } from '../words/words'
+  import { harmless, t, type Word } from '../words/words'
 
   /** The `addresses` are tried in order. If none works, one of the `stills` shows at least something of the file. */
-  type Props = { kind: 'image' | 'video' | 'audio'; addresses: string[]; stills?: string[]; name: string }
-  const { kind, addresses, stills = [], name }: Props = $props()
+  type Props = { kind: 'image' | 'video' | 'audio'; addresses: string[]; stills?: string[]; name: string; why?: Word }
+  const { kind, addresses, stills = [], name, why = 'preview_failed' }: Props = $props()
   let failed = $state.raw<(string | undefined)[]>([])
   const address = $derived(addresses.find((address) => !failed.includes(address)))
   const onerror = () => (failed = [...failed, address])
 </script>
 
 {#if !address}
-  <div><Picture addresses={stills} isUrgent /><p role="status">{t('preview_failed')}</p></div>
+  <div><Picture addresses={stills} isUrgent /><p role="status">{t(why)}</p></div>
 {:else if kind === 'image'}
   <img src={address} alt={harmless(name)} {onerror} />
 {:else if kind === 'video'}

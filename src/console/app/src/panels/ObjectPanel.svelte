@@ -22,11 +22,14 @@
     object: ObjectVersion
     /** The entries around it, which the preview goes through. */
     among: Entry[]
+    may: Partial<api.Rights>
+    /** Only the owner of a bucket restores. */
+    isGuest: boolean
     close: () => void
     changed: () => Promise<void>
     remove: (entry: Entry) => void
   }
-  const { bucket, object, among, close, changed, remove }: Props = $props()
+  const { bucket, object, among, may, isGuest, close, changed, remove }: Props = $props()
 
   const HOUR = 3600
   const spans = [
@@ -54,7 +57,7 @@
     ...head.headers.map(({ name, value }): [string, string] => [name, value]),
   ])
 
-  void load()
+  if (untrack(() => may.list_versions)) void load()
   async function load(before?: string) {
     const page = await attempt(() => api.versions(bucket, key, before))
     if (!page) return
@@ -88,8 +91,9 @@
   }
 </script>
 
+<!-- Naming a version needs a permission of its own. -->
 {#snippet file(version: ObjectVersion)}
-  <a href={api.objectAddress(bucket, version)} download={name}><Icon name="download" size={18} />{t('download')}</a>
+  <a href={api.objectAddress(bucket, isGuest && version.latest ? { key } : version)} download={name}><Icon name="download" size={18} />{t('download')}</a>
   {#if kindOf(fileOf(version, folder)) !== 'other'}
     <Button weight="quiet" onclick={() => (viewed = version)}><Icon name="eye" size={18} />{t('preview')}</Button>
   {/if}
@@ -98,7 +102,7 @@
 <Dialog title={name} {close} side>
   {#if head.deleted}
     <p>{t('object_deleted_at', { date: dateTime(head.modified) })}</p>
-    <div class="buttons"><Button weight="main" onclick={() => restore()}><Icon name="history" size={18} />{t('trash_restore')}</Button></div>
+    {#if !isGuest}<div class="buttons"><Button weight="main" onclick={() => restore()}><Icon name="history" size={18} />{t('trash_restore')}</Button></div>{/if}
   {:else}
     <p class="soft">{facts.join(' · ')}</p>
     {#if lockOf(head)}<p class="lock">{lockOf(head)}</p>{/if}
@@ -109,7 +113,7 @@
     {/if}
     <div class="buttons">
       {@render file(head)}
-      <Button weight="quiet" danger onclick={() => remove(fileOf(head, folder))}><Icon name="trash" size={18} />{t('delete')}</Button>
+      {#if may.delete}<Button weight="quiet" danger onclick={() => remove(fileOf(head, folder))}><Icon name="trash" size={18} />{t('delete')}</Button>{/if}
     </div>
     <section>
       <h3>{t('share_link')}</h3>
@@ -145,13 +149,13 @@
           <li class="version" data-version={version.version}>
             <div class="when">
               <strong>{dateTime(version.modified)}</strong>
-              {#if version.latest}<em>{t('version_head')}</em>{:else}<IconButton icon="trash" label={t('purge')} onclick={() => (unwanted = version)} />{/if}
+              {#if version.latest}<em>{t('version_head')}</em>{:else if may.delete_versions}<IconButton icon="trash" label={t('purge')} onclick={() => (unwanted = version)} />{/if}
             </div>
             <p class="soft">{version.deleted ? t('object_deleted') : [bytes(version.size), lockOf(version)].filter(Boolean).join(' · ')}</p>
             <div class="buttons">
               {#if !version.deleted}
                 {@render file(version)}
-                {#if !version.latest}
+                {#if !version.latest && !isGuest}
                   <Button weight="quiet" onclick={() => restore(version.version)}><Icon name="history" size={18} />{t('version_restore')}</Button>
                 {/if}
               {/if}

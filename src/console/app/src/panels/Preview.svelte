@@ -22,8 +22,10 @@
     thumbnailOf?: ThumbnailOf
     /** Returns how to open the editor for a file, if it can be edited. */
     editorOf?: (file: FileEntry) => (() => void) | undefined
+    /** Returns how to open a file in the office editor, if that knows its type. */
+    officeOf?: (file: FileEntry) => (() => void) | undefined
   }
-  const { entry, among, close, editorOf, thumbnailOf, addressOf = (path, inline) => files.contentAddress(path, { inline }) }: Props = $props()
+  const { entry, among, close, editorOf, officeOf, thumbnailOf, addressOf = (path, inline) => files.contentAddress(path, { inline }) }: Props = $props()
 
   const list = $derived(among.filter((other) => other.type === 'file'))
   // svelte-ignore state_referenced_locally
@@ -32,6 +34,7 @@
   const index = $derived(list.findIndex((other) => other.id === shown.id))
   const kind = $derived(kindOf(shown))
   const edit = $derived(editorOf?.(shown))
+  const inOffice = $derived(officeOf?.(shown))
   const address = $derived(addressOf(shown.path, true))
   const stills = $derived(thumbnailOf ? thumbnails(shown, thumbnailOf, 'large') : [])
 
@@ -65,7 +68,7 @@
       {#key shown.id}
         {#if kind === 'image'}
           <button type="button" class="zoom" onclick={() => (zoomed = !zoomed)} ontouchstart={({ touches }) => (touched = touches.length === 1 ? touches[0] : undefined)} ontouchend={swiped}>
-            <Media {kind} addresses={previewsOf(shown, address, thumbnailOf, zoomed)} name={shown.name} />
+            <Media {kind} addresses={previewsOf(shown, address, thumbnailOf, zoomed)} name={shown.name} why={thumbnailOf && /hei[cf]/.test(shown.mime_type) ? 'preview_no_heic' : undefined} />
           </button>
         {:else if kind === 'video' || kind === 'audio'}
           <Media {kind} addresses={[address]} {stills} name={shown.name} />
@@ -76,6 +79,8 @@
           <PdfFrame {address} name={shown.name} />
         {:else if kind === 'text' || kind === 'markdown'}
           <TextView {address} isMarkdown={kind === 'markdown'} />
+        {:else if inOffice}
+          <Button weight="main" onclick={inOffice}>{t('office_open')}</Button>
         {:else}
           <p>{t('preview_none')}</p>
         {/if}
