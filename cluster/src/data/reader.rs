@@ -36,6 +36,9 @@ const LARGE_PIECES_MAX: usize = 32;
 /// Permits that are left to readers which have no piece ahead yet.
 const LARGE_PIECES_RESERVED: usize = 8;
 
+/// The kernel does not read ahead of direct reads, and a disk needs several at once to reach its speed.
+const PIECES_AHEAD_MIN: usize = 3;
+
 /// The permits for large pieces. Cheap to clone.
 #[derive(Clone)]
 pub struct ReadBudget(Arc<Semaphore>);
@@ -142,10 +145,10 @@ impl BlobRead {
         Some((result, self))
     }
 
-    /// One for each data shard, so that all their disks work at the same time. Cached pieces are read when they are needed,
+    /// At least one for each data shard, so that all their disks work at the same time. Cached pieces are read when they are needed,
     /// and so are still in the processor's cache when they are sent.
     fn pieces_ahead(&self) -> usize {
-        if self.is_cached { 0 } else { self.data_shards.into() }
+        if self.is_cached { 0 } else { usize::from(self.data_shards).max(PIECES_AHEAD_MIN) }
     }
 
     /// Returns `false` if there is no memory to read further ahead.

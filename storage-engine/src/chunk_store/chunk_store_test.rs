@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
+use super::reader::Caching;
 use super::{ChunkStore, ChunkStoreOptions};
 use crate::disk::{Health, Poison, Reserve};
 use crate::env::Environment;
@@ -176,4 +177,25 @@ async fn damage_is_found_in_bytes_that_were_read_from_the_cache_before() {
     }
     assert_eq!(store.read(chunk, 7..300_000).await.expect_err("is damaged").kind, ErrorKind::Corrupt);
     assert_eq!(store.damaged().len(), 1);
+}
+
+#[tokio::test]
+async fn direct_reads_return_any_range_and_find_damage_in_its_blocks() {
+    let directory = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).expect("directory");
+    let (store, _) = open(directory.path(), rocks(directory.path()));
+    // Unlike `payload`, this does not repeat within a block.
+    let body: Bytes = (0..1_500_000_u32).map(|at| (at.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
+    let chunk = blob(1).chunk(1);
+    let appended = store.append(chunk, vec![body.clone()]).await.expect("append");
+    store.sync(&[appended]).await.expect("sync");
+    let direct = |range| store.store.read_with(chunk, range, Caching::Bypass).map_err(|error| error.kind);
+    for range in [0..1 << 20, 0..1_500_000, 65_535..400_000, 1 << 20..1_500_000, 70_000..(1 << 20) + 1] {
+        assert!(direct(range.clone()) == Ok(body.slice(range.start as usize..range.end as usize)), "{range:?}");
+    }
+    for extent in std::fs::read_dir(directory.path().join("extents")).expect("lists") {
+        let file = std::fs::File::options().write(true).open(extent.expect("lists").path()).expect("opens");
+        std::os::unix::fs::FileExt::write_all_at(&file, b"damage", 1_490_000).expect("writes");
+    }
+    assert_eq!(direct(1 << 20..1_500_000).map(drop), Err(ErrorKind::Corrupt));
+    assert!(direct(0..1 << 20) == Ok(body.slice(..1 << 20)));
 }

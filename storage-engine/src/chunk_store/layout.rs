@@ -10,7 +10,7 @@ pub const EXTENT_HEADER_BYTES: u64 = 4096;
 pub const FRAME_HEADER_BYTES: u64 = 64;
 /// Payload bytes per checksum, and so the minimum that a small range read has to fetch.
 pub const BLOCK_BYTES: u64 = 65_536;
-const CHECKSUM_BYTES: u64 = 4;
+pub const CHECKSUM_BYTES: u64 = 4;
 /// Frames begin at multiples of this. After damage, a scan looks for the next frame there.
 pub const FRAME_ALIGNMENT: u64 = 8;
 /// Limits how much a reader allocates because of a damaged length.

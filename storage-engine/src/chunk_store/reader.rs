@@ -6,13 +6,14 @@ use std::collections::BTreeMap;
 use std::io::{self, IoSliceMut};
 use std::ops::Range;
 use std::sync::Mutex;
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use crate::chunk_store::index::Place;
-use crate::chunk_store::layout::{BLOCK_BYTES, BlockHasher, block_offset, block_payload_bytes};
+use crate::chunk_store::layout::{BLOCK_BYTES, BlockHasher, CHECKSUM_BYTES, block_offset, block_payload_bytes};
 use crate::chunk_store::store::{Store, lock};
-use crate::env::{Buffer, DiskFile};
+use crate::env::{Buffer, DIRECT_READ_BYTES_MIN, DiskFile};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, ChunkId, mix64};
 
@@ -26,44 +27,68 @@ pub enum Caching {
     Only,
     /// The bytes are likely to be read again soon.
     Keep,
-    /// Repair, scrub, recovery and the garbage collector read much, and each byte once.
+    /// The disk is asked even if the bytes are there, and nothing is pushed out of the cache.
     Bypass,
 }
 
 /// Ranges that are remembered. They have up to 1 MiB each, so more of them would not fit the page cache anyway.
 const RECENT_READS_MAX: usize = 16 * 1024;
 
-/// Remembers which ranges were read lately, by a hash, and whether they were cached then. A range takes the slot of an
-/// earlier one. First chunks have slots of their own, so that many small bodies do not push out the large ones.
-pub struct RecentReads(Mutex<Vec<(u32, bool)>>);
+/// A direct read of up to 1 MiB takes longer only on a disk that seeks, or that has more to do than it can.
+const SLOW_READ: Duration = Duration::from_millis(5);
+
+/// From a fast disk, a range is cached after so many reads. The cache saves a quarter of a read's processor time, but to
+/// fill it takes that of one to five reads, and pushes other bytes out.
+const DIRECT_READS_MAX: u8 = 16;
+
+/// Counts the reads of recent ranges, by a hash. A range takes the slot of an earlier one. First chunks have slots of
+/// their own, so that many small bodies do not push out the large ones.
+pub struct RecentReads(Mutex<Vec<(u32, u8)>>);
 
 impl Default for RecentReads {
     fn default() -> Self {
-        Self(Mutex::new(vec![(0, false); 2 * RECENT_READS_MAX]))
+        Self(Mutex::new(vec![(0, 0); 2 * RECENT_READS_MAX]))
     }
 }
 
 impl RecentReads {
-    /// A range is cached when it is read again. Most large bodies are read once, and would push everything else out of
-    /// the cache. The first chunk of a body is always cached, and so are all smaller bodies.
-    pub fn note(&self, chunk: ChunkId, start: u32) -> Caching {
-        let key = mix64(u64::from(crc32fast::hash(chunk.as_bytes())) << 32 | u64::from(start));
-        let (tag, is_first) = ((key >> 32) as u32, chunk.number() == 0);
-        let slot = &mut lock(&self.0)[key as usize % RECENT_READS_MAX * 2 + usize::from(is_first)];
-        let caching = match *slot {
-            (known, true) if known == tag => Caching::Only,
-            (known, _) if known == tag || is_first => Caching::Keep,
-            _ => Caching::Bypass,
-        };
-        *slot = (tag, caching != Caching::Bypass);
-        caching
+    /// Small ranges and the first chunk of a body are cached at once. Any other range is cached when it is read often, or
+    /// again after a slow read.
+    pub fn note(&self, chunk: ChunkId, range: &Range<u32>) -> Caching {
+        let least = if chunk.number() == 0 || range.len() < DIRECT_READ_BYTES_MIN { DIRECT_READS_MAX } else { 0 };
+        let (slot, tag) = slot_of(chunk, range.start);
+        let slot = &mut lock(&self.0)[slot];
+        let before = if slot.0 == tag { slot.1.max(least) } else { least };
+        *slot = (tag, before.saturating_add(1));
+        match before {
+            ..DIRECT_READS_MAX => Caching::Bypass,
+            DIRECT_READS_MAX => Caching::Keep,
+            _ => Caching::Only,
+        }
     }
+
+    fn note_direct(&self, chunk: ChunkId, start: u32, took: Duration) {
+        if took >= SLOW_READ {
+            let (slot, tag) = slot_of(chunk, start);
+            lock(&self.0)[slot] = (tag, DIRECT_READS_MAX);
+        }
+    }
+}
+
+fn slot_of(chunk: ChunkId, start: u32) -> (usize, u32) {
+    let key = mix64(u64::from(crc32fast::hash(chunk.as_bytes())) << 32 | u64::from(start));
+    (key as usize % RECENT_READS_MAX * 2 + usize::from(chunk.number() == 0), (key >> 32) as u32)
 }
 
 impl Store {
     /// `caching` is not `Only`.
     pub fn read_with(&self, chunk: ChunkId, range: Range<u32>, caching: Caching) -> Result<Bytes> {
-        self.read_of_place(chunk, caching, |_| range.clone())
+        let begun = self.environment.clock.now();
+        let bytes = self.read_of_place(chunk, caching, |_| range.clone())?;
+        if caching == Caching::Bypass {
+            self.recent_reads.note_direct(chunk, range.start, self.environment.clock.now() - begun);
+        }
+        Ok(bytes)
     }
 
     #[cfg(test)]
@@ -142,38 +167,68 @@ pub enum ReadFault {
 /// Bytes whose block checksums matched.
 pub type Verified = std::result::Result<Bytes, ReadFault>;
 
-/// Reads and verifies the blocks that cover `range`. Payload and checksums are read into two buffers, so that the
-/// payload is contiguous without being copied.
+/// Reads and verifies the blocks that cover `range`.
 pub fn read_range(file: &dyn DiskFile, chunk: ChunkId, place: Place, range: Range<u32>, caching: Caching) -> Verified {
     if range.is_empty() {
         return Ok(Bytes::new());
     }
     let first = (u64::from(range.start) / BLOCK_BYTES) as u32;
     let last = (u64::from(range.end - 1) / BLOCK_BYTES) as u32;
-    let payload_start = u64::from(first) * BLOCK_BYTES;
-    let payload_end = u64::from(last) * BLOCK_BYTES + block_payload_bytes(place.payload_bytes, last) as u64;
-    let mut payload = Buffer::new((payload_end - payload_start) as usize);
-    let mut checksums = vec![[0; 4]; (last - first + 1) as usize];
-
-    let blocks = payload.chunks_mut(BLOCK_BYTES as usize).zip(&mut checksums);
-    let mut slices: Vec<IoSliceMut<'_>> =
-        blocks.flat_map(|(block, checksum)| [IoSliceMut::new(block), IoSliceMut::new(checksum)]).collect();
+    let count = (last - first + 1) as usize;
+    let bytes = (count - 1) * BLOCK_BYTES as usize + block_payload_bytes(place.payload_bytes, last);
+    let blocks = Blocks { hasher: BlockHasher::new(chunk), first, count, bytes };
     let offset = place.offset + block_offset(first);
-    match caching {
-        Caching::Only if file.read_cached_at(&mut slices, offset) => {}
-        Caching::Only => return Err(ReadFault::Unreadable(io::ErrorKind::WouldBlock.into())),
-        Caching::Keep => file.read_vectored_at(&mut slices, offset)?,
-        Caching::Bypass => file.read_once_at(&mut slices, offset)?,
+    let stored_bytes = bytes + count * CHECKSUM_BYTES as usize;
+    let payload = match (caching == Caching::Bypass).then(|| file.read_direct_at(offset, stored_bytes)).flatten() {
+        Some(stored) => blocks.join(stored)?,
+        None => blocks.read(file, offset, caching)?,
+    };
+    let skip = (u64::from(range.start) % BLOCK_BYTES) as usize;
+    Ok(Bytes::from_owner(payload).slice(skip..skip + range.len()))
+}
+
+/// Blocks of a chunk that follow each other. On the disk, each is followed by its checksum.
+struct Blocks {
+    hasher: BlockHasher,
+    first: u32,
+    count: usize,
+    /// Without the checksums.
+    bytes: usize,
+}
+
+impl Blocks {
+    /// The kernel puts payload and checksums into two buffers, so that the payload is contiguous without another copy.
+    fn read(&self, file: &dyn DiskFile, offset: u64, caching: Caching) -> std::result::Result<Buffer, ReadFault> {
+        let (mut payload, mut checksums) = (Buffer::new(self.bytes), vec![[0; 4]; self.count]);
+        let blocks = payload.chunks_mut(BLOCK_BYTES as usize).zip(&mut checksums);
+        let mut slices: Vec<IoSliceMut<'_>> =
+            blocks.flat_map(|(block, checksum)| [IoSliceMut::new(block), IoSliceMut::new(checksum)]).collect();
+        match caching {
+            Caching::Only if file.read_cached_at(&mut slices, offset) => {}
+            Caching::Only => return Err(ReadFault::Unreadable(io::ErrorKind::WouldBlock.into())),
+            Caching::Keep | Caching::Bypass => file.read_vectored_at(&mut slices, offset)?,
+        }
+        for (number, (block, checksum)) in (self.first..).zip(payload.chunks(BLOCK_BYTES as usize).zip(checksums)) {
+            self.verify(number, block, checksum)?;
+        }
+        Ok(payload)
     }
 
-    let hasher = BlockHasher::new(chunk);
-    for (number, (block, checksum)) in (first..).zip(payload.chunks(BLOCK_BYTES as usize).zip(&checksums)) {
-        if !hasher.matches(number, block, *checksum) {
-            return Err(ReadFault::Block(number));
+    /// Moves each block over the checksums before it, while it is in the processor's cache from being verified.
+    fn join(&self, mut stored: Buffer) -> std::result::Result<Buffer, ReadFault> {
+        for (at, number) in (0..self.count).zip(self.first..) {
+            let to = at * BLOCK_BYTES as usize;
+            let from = to + at * CHECKSUM_BYTES as usize;
+            let end = from + (self.bytes - to).min(BLOCK_BYTES as usize);
+            self.verify(number, &stored[from..end], std::array::from_fn(|byte| stored[end + byte]))?;
+            stored.copy_within(from..end, to);
         }
+        Ok(stored.part(0..self.bytes))
     }
-    let skip = (u64::from(range.start) - payload_start) as usize;
-    Ok(Bytes::from_owner(payload).slice(skip..skip + range.len()))
+
+    fn verify(&self, number: u32, block: &[u8], checksum: [u8; 4]) -> std::result::Result<(), ReadFault> {
+        if self.hasher.matches(number, block, checksum) { Ok(()) } else { Err(ReadFault::Block(number)) }
+    }
 }
 
 // Quarantine: a list of the chunks on this disk that failed verification, for repair and for operators. The list does
@@ -226,18 +281,25 @@ impl Quarantine {
 #[cfg(test)]
 mod tests {
     use super::Caching::{Bypass, Keep, Only};
-    use super::{RECENT_READS_MAX, RecentReads};
+    use super::{DIRECT_READS_MAX, RECENT_READS_MAX, RecentReads, SLOW_READ};
     use crate::id::{BlobId, OwnerKey};
 
     #[test]
-    fn a_large_body_is_cached_once_it_is_read_again() {
-        let (reads, blob) = (RecentReads::default(), BlobId::new(OwnerKey(1), 2, 3));
-        assert_eq!([(); 2].map(|()| reads.note(blob.chunk(0), 0)), [Keep, Only]);
-        assert_eq!([(); 4].map(|()| reads.note(blob.chunk(1), 0)), [Bypass, Keep, Only, Only]);
-        assert_eq!(reads.note(blob.chunk(1), 1 << 20), Bypass, "another range");
-        let long = 2..20 * RECENT_READS_MAX as u32;
-        assert!(long.map(|number| reads.note(blob.chunk(number), 0)).all(|caching| caching == Bypass));
-        assert_eq!(reads.note(blob.chunk(0), 0), Only, "first chunks have their own slots");
-        assert_eq!(reads.note(blob.chunk(1), 0), Bypass, "it was long ago");
+    fn a_large_body_is_cached_when_it_is_read_often_or_again_from_a_slow_disk() {
+        let (reads, blob, piece) = (RecentReads::default(), BlobId::new(OwnerKey(1), 2, 3), 0..1 << 20);
+        let thrice = |number, range: &std::ops::Range<u32>| [(); 3].map(|()| reads.note(blob.chunk(number), range));
+        assert_eq!(thrice(0, &piece), [Keep, Only, Only], "the first chunk");
+        assert_eq!(thrice(2, &(0..4096)), [Keep, Only, Only], "a small range");
+        reads.note_direct(blob.chunk(1), 0, SLOW_READ / 2);
+        assert_eq!(thrice(1, &piece), [Bypass; 3]);
+        reads.note_direct(blob.chunk(1), 0, SLOW_READ);
+        assert_eq!(thrice(1, &piece), [Keep, Only, Only]);
+        let another = 1 << 20..2 << 20;
+        assert!((0..DIRECT_READS_MAX).all(|_| reads.note(blob.chunk(1), &another) == Bypass));
+        assert_eq!(thrice(1, &another), [Keep, Only, Only]);
+        assert!((0..300).all(|_| reads.note(blob.chunk(1), &another) == Only));
+        (3..20 * RECENT_READS_MAX as u32).for_each(|number| reads.note_direct(blob.chunk(number), 0, SLOW_READ));
+        assert_eq!(thrice(0, &piece), [Only; 3], "first chunks have their own slots");
+        assert_eq!(thrice(1, &piece), [Bypass; 3], "it was long ago");
     }
 }

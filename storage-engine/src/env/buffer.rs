@@ -1,8 +1,9 @@
 //! Buffers for large reads and writes, which are used again. In new memory of this size the kernel clears each page,
-//! which takes about as long as the copy into it.
-//! Invariant: at most `KEPT_MAX` buffers are kept while nobody uses them.
+//! which takes about as long as the copy into it. They lie in huge pages, which halves the cost of direct I/O.
+//! Invariant: at most `KEPT` buffers stay while nobody uses them, and no more than were once in use together.
 
-use std::ops::{Deref, DerefMut};
+use std::ops::{Deref, DerefMut, Range};
+use std::sync::LazyLock;
 
 use parking_lot::Mutex;
 
@@ -10,47 +11,79 @@ use parking_lot::Mutex;
 /// rest of its first and last pages, or with the beginning of an encrypted segment.
 pub const BUFFER_BYTES: usize = (1 << 20) + (64 << 10);
 
-/// As many as the readers of a node use at the same time.
-const KEPT_MAX: usize = 32;
+/// 96 MiB: enough for the readers of a node, and for the parity of several uploads.
+const KEPT: usize = 90;
 
-/// Direct writes need memory that begins at a page.
+/// Direct I/O needs memory that begins at a page.
 pub const PAGE_BYTES: usize = 4096;
 
-static KEPT: Mutex<Vec<Vec<u8>>> = Mutex::new(Vec::new());
+const HUGE_PAGE_BYTES: usize = 2 << 20;
 
-/// Contains bytes of an earlier use until it is filled.
+/// The kernel gives memory only to those that are used, and the last one is used first.
+static UNUSED: LazyLock<Mutex<Vec<&'static mut [u8]>>> = LazyLock::new(|| {
+    let memory = vec![0; KEPT * BUFFER_BYTES + HUGE_PAGE_BYTES].leak();
+    let start = memory.as_ptr().align_offset(HUGE_PAGE_BYTES);
+    let memory = &mut memory[start..start + KEPT * BUFFER_BYTES];
+    ask_for_huge_pages(memory);
+    Mutex::new(memory.chunks_mut(BUFFER_BYTES).rev().collect())
+});
+
+/// A kernel that has none refuses, and gives small pages.
+#[expect(unsafe_code, reason = "no crate has a safe `madvise` for memory of the heap")]
+fn ask_for_huge_pages(memory: &mut [u8]) {
+    // SAFETY: the range is that of the slice, and this advice changes neither its contents nor the access to it.
+    unsafe { libc::madvise(memory.as_mut_ptr().cast(), memory.len(), libc::MADV_HUGEPAGE) };
+}
+
+/// Begins at a page, and contains bytes of an earlier use until it is filled.
 pub struct Buffer {
-    memory: Vec<u8>,
-    start: usize,
-    bytes: usize,
+    memory: Memory,
+    range: Range<usize>,
+}
+
+enum Memory {
+    Kept(&'static mut [u8]),
+    Allocated(Vec<u8>),
 }
 
 impl Buffer {
     pub fn new(bytes: usize) -> Self {
-        let kept = if is_kept(bytes) { KEPT.lock().pop() } else { None };
-        let capacity = if is_kept(bytes) { BUFFER_BYTES } else { bytes };
-        let memory = kept.unwrap_or_else(|| vec![0; capacity + PAGE_BYTES]);
+        // Smaller buffers are cheap to allocate, and would take the place of a large one.
+        if (256 << 10..=BUFFER_BYTES).contains(&bytes)
+            && let Some(memory) = UNUSED.lock().pop()
+        {
+            return Self { memory: Memory::Kept(memory), range: 0..bytes };
+        }
+        let memory = vec![0; bytes + PAGE_BYTES];
         let start = memory.as_ptr().align_offset(PAGE_BYTES);
-        Self { memory, start, bytes }
+        Self { memory: Memory::Allocated(memory), range: start..start + bytes }
     }
-}
 
-/// Smaller buffers are cheap to allocate, and would take the place of a large one.
-fn is_kept(bytes: usize) -> bool {
-    (256 << 10..=BUFFER_BYTES).contains(&bytes)
+    /// Returns the buffer with only these of its bytes.
+    pub(crate) fn part(mut self, range: Range<usize>) -> Self {
+        assert!(range.end <= self.len(), "the part is within the buffer");
+        self.range = self.range.start + range.start..self.range.start + range.end;
+        self
+    }
 }
 
 impl Deref for Buffer {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
-        &self.memory[self.start..self.start + self.bytes]
+        match &self.memory {
+            Memory::Kept(memory) => &memory[self.range.clone()],
+            Memory::Allocated(memory) => &memory[self.range.clone()],
+        }
     }
 }
 
 impl DerefMut for Buffer {
     fn deref_mut(&mut self) -> &mut [u8] {
-        &mut self.memory[self.start..self.start + self.bytes]
+        match &mut self.memory {
+            Memory::Kept(memory) => &mut memory[self.range.clone()],
+            Memory::Allocated(memory) => &mut memory[self.range.clone()],
+        }
     }
 }
 
@@ -62,16 +95,15 @@ impl AsRef<[u8]> for Buffer {
 
 impl Drop for Buffer {
     fn drop(&mut self) {
-        let mut kept = KEPT.lock();
-        if is_kept(self.bytes) && kept.len() < KEPT_MAX {
-            kept.push(std::mem::take(&mut self.memory));
+        if let Memory::Kept(memory) = &mut self.memory {
+            UNUSED.lock().push(std::mem::take(memory));
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{BUFFER_BYTES, Buffer, PAGE_BYTES};
+    use super::{BUFFER_BYTES, Buffer, KEPT, PAGE_BYTES};
 
     #[test]
     fn every_buffer_begins_at_a_page_and_has_its_size() {
@@ -82,5 +114,12 @@ mod tests {
                 buffer.fill(1);
             }
         }
+    }
+
+    #[test]
+    fn more_buffers_than_are_kept_share_no_byte() {
+        let mut buffers: Vec<Buffer> = (0..KEPT + 2).map(|_| Buffer::new(BUFFER_BYTES)).collect();
+        buffers.iter_mut().zip(0..).for_each(|(buffer, number)| buffer.fill(number));
+        assert!(buffers.iter().zip(0..).all(|(buffer, number)| [buffer[0], buffer[BUFFER_BYTES - 1]] == [number; 2]));
     }
 }

@@ -1,10 +1,10 @@
-//! Direct I/O: large writes, and large reads that nobody will repeat, go between aligned memory and the disk, past the
+//! Direct I/O: large writes and reads go between aligned memory and the disk, past the
 //! page cache. Filling that cache takes several times the processor time of everything else that they need.
 //! Owns: which part of a write is aligned, and the memory that it is copied to.
 //! Invariant: a page of the file is written either directly or through the page cache, never both ways at once.
 
 use std::fs::{File, OpenOptions};
-use std::io::{self, IoSlice, IoSliceMut, Read};
+use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
@@ -18,7 +18,7 @@ use crate::env::buffer::{BUFFER_BYTES, Buffer, PAGE_BYTES};
 const WRITE_BYTES_MIN: usize = 256 << 10;
 
 /// Smaller reads are faster through the page cache, which reads ahead.
-const READ_BYTES_MIN: usize = 256 << 10;
+pub const READ_BYTES_MIN: usize = 256 << 10;
 
 /// A second handle of a file, for its large writes.
 pub struct DirectFile {
@@ -65,33 +65,18 @@ fn open(options: &mut OpenOptions, path: &Path) -> Option<File> {
     options.custom_flags(OFlags::DIRECT.bits().cast_signed()).open(path).ok()
 }
 
-/// Fills all buffers from `offset` on. `None`: the read is small, or it failed. The caller then reads through the page
-/// cache, and gets the error if there still is one.
-pub fn read(path: &Path, buffers: &mut [IoSliceMut<'_>], offset: u64) -> Option<()> {
-    let bytes: usize = buffers.iter().map(|buffer| buffer.len()).sum();
+/// `None`: the read is small, or it failed. The caller then reads through the page cache, and gets the error if there
+/// still is one.
+pub fn read(path: &Path, offset: u64, bytes: usize) -> Option<Buffer> {
     if bytes < READ_BYTES_MIN {
         return None;
     }
     let file = open(OpenOptions::new().read(true), path)?;
-    let mut pages = Buffer::new(BUFFER_BYTES);
-    let (mut at, end) = (offset, offset + bytes as u64);
-    let (mut later, mut target): (_, &mut [u8]) = (buffers.iter_mut(), &mut []);
-    while at < end {
-        let skip = (at % PAGE_BYTES as u64) as usize;
-        let wanted = (skip + (end - at) as usize).min(BUFFER_BYTES);
-        // The last page of the file may be incomplete.
-        let read = file.read_at(&mut pages[..wanted.next_multiple_of(PAGE_BYTES)], at - skip as u64).ok()?;
-        let mut source = pages[..read].get(skip..wanted)?;
-        at += source.len() as u64;
-        while !source.is_empty() {
-            if target.is_empty() {
-                target = later.next()?;
-            }
-            let copied = source.read(target).ok()?;
-            target = &mut target[copied..];
-        }
-    }
-    Some(())
+    let skip = (offset % PAGE_BYTES as u64) as usize;
+    let mut pages = Buffer::new((skip + bytes).next_multiple_of(PAGE_BYTES));
+    // The last page of the file may be incomplete.
+    let read = file.read_at(&mut pages, offset - skip as u64).ok()?;
+    (read >= skip + bytes).then(|| pages.part(skip..skip + bytes))
 }
 
 /// Copies the bytes of `slices` from `start` on, until `target` is full.
@@ -143,7 +128,7 @@ pub fn part<'a>(slices: &'a [IoSlice<'_>], range: Range<usize>) -> impl Iterator
 
 #[cfg(test)]
 mod tests {
-    use std::io::{IoSlice, IoSliceMut};
+    use std::io::IoSlice;
     use std::path::Path;
 
     use proptest::prelude::*;
@@ -201,11 +186,8 @@ mod tests {
             println!("NOT TESTED: the file system has no direct reads");
             return;
         }
-        let direct = |start: usize, end: usize| {
-            let mut found = vec![0; end - start];
-            let mut buffers: Vec<IoSliceMut<'_>> = found.chunks_mut(65_540).map(IoSliceMut::new).collect();
-            read(&path, &mut buffers, start as u64).map(|()| found == whole[start..end])
-        };
+        let direct =
+            |start: usize, end: usize| read(&path, start as u64, end - start).map(|found| *found == whole[start..end]);
         for start in [0, 1, 4096, 4100] {
             for end in [start + READ_BYTES_MIN, BUFFER_BYTES, start + BUFFER_BYTES + 1, whole.len()] {
                 assert_eq!(direct(start, end), Some(true), "{start}..{end}");

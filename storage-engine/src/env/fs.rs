@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use rustix::fs::StatVfsMountFlags;
 
-use crate::env::cached;
 use crate::env::direct::{self, DirectFile};
+use crate::env::{Buffer, cached};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OpenMode {
@@ -46,12 +46,11 @@ pub trait DiskFile: Send + Sync {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
     /// Fills all buffers, one after the other, from `offset` on; `UnexpectedEof` if the file ends before.
     fn read_vectored_at(&self, buffers: &mut [IoSliceMut<'_>], offset: u64) -> io::Result<()>;
-    /// The same for bytes that will not be read again soon. Where possible, they come from the disk itself, and push
-    /// nothing out of the page cache.
-    fn read_once_at(&self, buffers: &mut [IoSliceMut<'_>], offset: u64) -> io::Result<()> {
-        self.read_vectored_at(buffers, offset)
+    /// Reads from the disk itself, past the page cache. `None`: that is not possible, or not worth it.
+    fn read_direct_at(&self, _offset: u64, _bytes: usize) -> Option<Buffer> {
+        None
     }
-    /// The same without waiting. Returns `false` unless all bytes are in memory.
+    /// Like `read_vectored_at`, without waiting. Returns `false` unless all bytes are in memory.
     fn read_cached_at(&self, _buffers: &mut [IoSliceMut<'_>], _offset: u64) -> bool {
         false
     }
@@ -179,11 +178,8 @@ impl DiskFile for RealFile {
         Ok(())
     }
 
-    fn read_once_at(&self, buffers: &mut [IoSliceMut<'_>], offset: u64) -> io::Result<()> {
-        match direct::read(&self.path, buffers, offset) {
-            Some(()) => Ok(()),
-            None => self.read_vectored_at(buffers, offset),
-        }
+    fn read_direct_at(&self, offset: u64, bytes: usize) -> Option<Buffer> {
+        direct::read(&self.path, offset, bytes)
     }
 
     fn read_cached_at(&self, buffers: &mut [IoSliceMut<'_>], offset: u64) -> bool {
