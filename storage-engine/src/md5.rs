@@ -25,8 +25,11 @@ const IN_PLACE_BYTES_MAX: usize = 128 << 10;
 /// Batches have one size, so that those of several bodies end together.
 const BATCH_BYTES: usize = 512 << 10;
 
-/// One batch waits while another is hashed, so that the thread finds every body ready again.
-const BATCHES_MAX: u32 = 2;
+/// Batches wait until one body has so many, which gives the other bodies time to fill their lanes.
+const BATCHES_DUE: usize = 3;
+
+/// One more, so that the body goes on arriving while they are hashed.
+const BATCHES_MAX: u32 = BATCHES_DUE as u32 + 1;
 
 fn compress(state: &mut [u32; 4], blocks: &[[u8; BLOCK_BYTES]]) {
     compress_blocks(state, blocks.as_flattened());
@@ -115,6 +118,13 @@ struct Work {
     md5: Md5State,
     /// The first one may be with a thread. The body is there, or in the queue, unless this is empty.
     batches: VecDeque<Vec<Bytes>>,
+    has_ended: bool,
+}
+
+impl Work {
+    fn is_due(&self) -> bool {
+        self.batches.len() >= if self.has_ended { 1 } else { BATCHES_DUE }
+    }
 }
 
 impl Default for Md5Stream {
@@ -152,6 +162,7 @@ impl Md5Stream {
         if self.bytes > IN_PLACE_BYTES_MAX as u64 && self.batch_bytes > 0 {
             self.hand_over().await?;
         }
+        self.end();
         let _all_hashed = self.body.room.acquire_many(BATCHES_MAX).await.map_err(|_closed| failed())?;
         let mut md5 = self.body.work.lock().md5;
         self.batch.iter().for_each(|piece| md5.update(piece));
@@ -162,15 +173,35 @@ impl Md5Stream {
         // The thread returns the permit when it has hashed the batch.
         self.body.room.acquire().await.map_err(|_closed| failed())?.forget();
         self.batch_bytes = 0;
-        let is_first = {
-            let batches = &mut self.body.work.lock().batches;
-            batches.push_back(std::mem::take(&mut self.batch));
-            batches.len() == 1
+        let (is_first, is_due) = {
+            let mut work = self.body.work.lock();
+            work.batches.push_back(std::mem::take(&mut self.batch));
+            (work.batches.len() == 1, work.is_due())
         };
         if is_first {
             self.hashers.add(self.body.clone())?;
         }
+        if is_due {
+            self.hashers.wake();
+        }
         Ok(())
+    }
+
+    fn end(&self) {
+        let mut work = self.body.work.lock();
+        work.has_ended = true;
+        let is_due = work.is_due();
+        drop(work);
+        if is_due {
+            self.hashers.wake();
+        }
+    }
+}
+
+/// The batches of a body that broke off must not wait for another one.
+impl Drop for Md5Stream {
+    fn drop(&mut self) {
+        self.end();
     }
 }
 
@@ -193,6 +224,12 @@ struct Queue {
     idle: usize,
 }
 
+impl Queue {
+    fn is_due(&self) -> bool {
+        self.ready.len() >= LANES || self.ready.iter().any(|body| body.work.lock().is_due())
+    }
+}
+
 impl Hashers {
     fn start(threads: usize) -> Arc<Self> {
         let hashers = Arc::new(Self::default());
@@ -211,8 +248,16 @@ impl Hashers {
             return Err(failed());
         }
         queue.ready.push_back(body);
-        self.filled.notify_one();
+        if queue.ready.len() >= LANES {
+            self.filled.notify_one();
+        }
         Ok(())
+    }
+
+    /// Takes the lock, so that no thread is between its look at the bodies and its sleep.
+    fn wake(&self) {
+        let _queue = self.queue.lock();
+        self.filled.notify_one();
     }
 
     fn run(&self) {
@@ -233,7 +278,7 @@ impl Hashers {
     fn exchange(&self, unfinished: Vec<Arc<Body>>) -> Vec<Arc<Body>> {
         let mut queue = self.queue.lock();
         queue.ready.extend(unfinished);
-        while queue.ready.is_empty() {
+        while !queue.is_due() {
             queue.idle += 1;
             self.filled.wait(&mut queue);
             queue.idle -= 1;
@@ -512,11 +557,13 @@ mod lanes {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use bytes::Bytes;
     use md5::{Digest, Md5};
     use proptest::prelude::*;
 
-    use super::{BATCH_BYTES, Hashers, IN_PLACE_BYTES_MAX, Job, LANES, Md5State, Md5Stream, hash};
+    use super::{BATCH_BYTES, BATCHES_MAX, Hashers, IN_PLACE_BYTES_MAX, Job, LANES, Md5State, Md5Stream, hash};
 
     fn bytes(count: usize, seed: u64) -> Bytes {
         let mut number = seed;
@@ -584,5 +631,15 @@ mod tests {
             });
         }
         bodies.join_all().await;
+    }
+
+    #[tokio::test]
+    async fn a_body_that_breaks_off_is_let_go_without_another_one() {
+        let mut md5 = Md5Stream::with(Hashers::start(1));
+        md5.update(bytes(BATCH_BYTES, 1)).await.expect("hashes");
+        let body = md5.body.clone();
+        drop(md5);
+        let all_hashed = tokio::time::timeout(Duration::from_secs(60), body.room.acquire_many(BATCHES_MAX));
+        assert!(all_hashed.await.is_ok());
     }
 }
