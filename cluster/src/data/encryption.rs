@@ -28,6 +28,9 @@ const TAG_BYTES: u64 = 16;
 /// Plain bytes of each segment but the last. With its tag, a segment fills one block of an extent.
 const SEGMENT_BYTES: u64 = (64 << 10) - TAG_BYTES;
 
+/// So many segments are encrypted into one buffer, which is used again.
+const SEALED_TOGETHER: usize = 16;
+
 /// Returns how many bytes are stored for a body of this size. Records have the plain size.
 pub fn stored_bytes(blob: BlobId, plain_bytes: u64) -> u64 {
     if blob.is_encrypted() { sealed_bytes(plain_bytes) } else { plain_bytes }
@@ -115,7 +118,7 @@ impl Encryption {
     }
 }
 
-/// Encrypts one body. Its bytes wait here until a segment is complete, and the id of the blob is final.
+/// Encrypts one body. Its bytes wait here until some segments are complete, and the id of the blob is final.
 pub struct Sealer {
     key: DataKey,
     blob_key: Option<LessSafeKey>,
@@ -134,25 +137,33 @@ impl Sealer {
         self.waiting.push_back(plain);
     }
 
-    /// Returns the next segment, once it is known whether it is the last one. `blob` must be the same in all calls.
+    /// Returns the next segments, once it is known whether the last one is among them. `blob` must be the same in all calls.
     pub fn next(&mut self, blob: BlobId, has_ended: bool) -> Result<Option<Bytes>> {
-        let bytes = self.waiting_bytes.min(SEGMENT_BYTES as usize);
-        let is_last = bytes == self.waiting_bytes;
-        if bytes == 0 || is_last && !has_ended {
+        let bytes = self.waiting_bytes.min(SEALED_TOGETHER * SEGMENT_BYTES as usize);
+        if bytes == 0 || bytes == self.waiting_bytes && !has_ended {
             return Ok(None);
         }
-        let mut segment = Vec::with_capacity(bytes + TAG_BYTES as usize);
-        while segment.len() < bytes
-            && let Some(piece) = self.waiting.front_mut()
-        {
-            segment.extend_from_slice(&piece.split_to(piece.len().min(bytes - segment.len())));
-            self.waiting.pop_front_if(|piece| piece.is_empty());
-        }
+        let mut sealed = Buffer::new(sealed_bytes(bytes as u64) as usize);
         let key = self.blob_key.get_or_insert_with(|| self.key.of_blob(blob));
-        key.seal_in_place_append_tag(nonce(self.segment, is_last), Aad::empty(), &mut segment)
-            .map_err(|_| Error::new(ErrorKind::Internal, "cannot encrypt a segment"))?;
-        (self.waiting_bytes, self.segment) = (self.waiting_bytes - bytes, self.segment + 1);
-        Ok(Some(segment.into()))
+        for segment in sealed.chunks_mut((SEGMENT_BYTES + TAG_BYTES) as usize) {
+            let (text, tag) = segment.split_at_mut(segment.len() - TAG_BYTES as usize);
+            let mut filled = 0;
+            while filled < text.len()
+                && let Some(piece) = self.waiting.front_mut()
+            {
+                let part = piece.split_to(piece.len().min(text.len() - filled));
+                text[filled..][..part.len()].copy_from_slice(&part);
+                filled += part.len();
+                self.waiting.pop_front_if(|piece| piece.is_empty());
+            }
+            self.waiting_bytes -= text.len();
+            let made = key.seal_in_place_separate_tag(nonce(self.segment, self.waiting_bytes == 0), Aad::empty(), text);
+            tag.copy_from_slice(
+                made.map_err(|_| Error::new(ErrorKind::Internal, "cannot encrypt a segment"))?.as_ref(),
+            );
+            self.segment += 1;
+        }
+        Ok(Some(Bytes::from_owner(sealed)))
     }
 }
 
@@ -283,6 +294,14 @@ mod tests {
             prop_assert_eq!(sealed.len() as u64, stored_bytes(blob(5), bytes as u64));
             let opener = Opener::new(&key(), blob(5), bytes as u64, start as u64..end as u64);
             prop_assert!(open(opener, &sealed, read_by).expect("opens") == plain[start..end]);
+        }
+    }
+
+    #[test]
+    fn bodies_that_end_near_the_end_of_a_buffer_are_decrypted() {
+        for bytes in [0, 1, 2, SEGMENT + 1].map(|more| 2 * SEALED_TOGETHER * SEGMENT - 1 + more) {
+            let (plain, opener) = (body(bytes), Opener::new(&key(), blob(5), bytes as u64, 0..bytes as u64));
+            assert!(open(opener, &seal(key(), blob(5), &plain, SEGMENT), 1 << 20).expect("opens") == plain, "{bytes}");
         }
     }
 
