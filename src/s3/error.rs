@@ -273,7 +273,7 @@ error_codes! {
     InvalidBucketState CONFLICT "The request is not valid with the current state of the bucket.";
     OperationAborted CONFLICT "A conflicting conditional operation is currently in progress against this resource. Please try again.";
     PreconditionFailed PRECONDITION_FAILED "At least one of the pre-conditions you specified did not hold";
-    QuotaExceeded FORBIDDEN "The owner of this bucket has used up the space granted by quota.";
+    QuotaExceeded FORBIDDEN "The quota of this bucket, or that of its owner, is used up.";
 
     // Parts and ranges.
     InvalidPart BAD_REQUEST "One or more of the specified parts could not be found. The part may not have been uploaded, or the specified entity tag may not match the part's entity tag.";

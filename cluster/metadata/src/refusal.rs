@@ -48,7 +48,7 @@ refusals! {
     ),
     25 => PreconditionFailed ("a condition of the request is not met"),
     26 => QuotaExceeded (
-        "the owner's quota would be exceeded: empty the trash, delete old versions, or ask an operator for more"
+        "the quota of the owner or the bucket would be exceeded: empty the trash, delete old versions, or ask an operator for more"
     ),
     27 => RequestTooOld ("the request is too old to tell whether it was executed"),
     28 => StalePartitionMap ("the groups were changed in the meantime; try again"),
