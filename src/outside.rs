@@ -1,4 +1,4 @@
-//! Calls to the services that an operator has named in the configuration: Vault, and identity providers.
+//! Calls to the services that an operator has named in the configuration: Vault, identity providers, the office editor.
 //! Owns: which certificates are trusted, and the limits of time and size. No redirect is followed.
 
 pub mod vault;
@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use bytes::Bytes;
+use http::request::Builder;
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
@@ -24,7 +25,7 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 /// From the start of the connection to the end of the response.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
+pub const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// Shorter than servers keep an idle connection, so that no request meets its end.
 const IDLE_MAX: Duration = Duration::from_secs(2);
@@ -60,13 +61,24 @@ impl JsonClient {
     }
 
     /// Returns the status and the document, which is `null` if it is no JSON; or why there is no answer.
-    pub async fn call(&self, head: http::request::Builder, body: String) -> Result<(StatusCode, Value), String> {
+    pub async fn call(&self, head: Builder, body: String) -> Result<(StatusCode, Value), String> {
+        let (status, body) = self.exchange(head, body, ANSWER_BYTES_MAX).await?;
+        Ok((status, serde_json::from_slice(&body).unwrap_or_default()))
+    }
+
+    /// Returns a document that is no JSON, or why there is none.
+    pub async fn fetch(&self, url: &str, bytes_max: usize) -> Result<Bytes, String> {
+        let (status, body) = self.exchange(Request::get(url), String::new(), bytes_max).await?;
+        if status.is_success() { Ok(body) } else { Err(format!("the answer is {status}")) }
+    }
+
+    async fn exchange(&self, head: Builder, body: String, bytes_max: usize) -> Result<(StatusCode, Bytes), String> {
         let request: Request<Full<Bytes>> = head.body(body.into()).map_err(|error| error.to_string())?;
         let address = request.uri().authority().map(ToString::to_string).unwrap_or_default();
         let answer = async {
             let (head, body) = self.0.request(request).await?.into_parts();
-            let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await?.to_bytes();
-            Ok::<_, Box<dyn StdError + Send + Sync>>((head.status, serde_json::from_slice(&body).unwrap_or_default()))
+            let body = Limited::new(body, bytes_max).collect().await?.to_bytes();
+            Ok::<_, Box<dyn StdError + Send + Sync>>((head.status, body))
         };
         match timeout(ANSWER_TIME_MAX, answer).await {
             Ok(answer) => answer.map_err(|error| format!("{address}: {}", root_cause(&*error))),

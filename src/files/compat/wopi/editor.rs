@@ -5,27 +5,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use http::Uri;
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper_rustls::HttpsConnectorBuilder;
-use hyper_util::client::legacy::Client;
-use hyper_util::rt::TokioExecutor;
 use parking_lot::Mutex;
 use quick_xml::Reader;
 use quick_xml::escape::unescape;
 use quick_xml::events::{BytesStart, Event};
-use tokio::time::timeout;
 
 use crate::config::office::OfficeConfig;
 use crate::config::setting::{Origin, SafeUrl, Setting};
-use crate::outside::{client_tls, root_cause};
+use crate::outside::{ANSWER_TIME_MAX, JsonClient, root_cause};
 use crate::percent::segment;
 use crate::services::BoxError;
 
 const KEPT_FOR: Duration = Duration::from_secs(10 * 60);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 /// OnlyOffice repeats a long address for each action of each type.
 const DOCUMENT_BYTES_MAX: usize = 8 << 20;
 
@@ -79,7 +72,7 @@ impl Editor {
             // While one request asks again, the others go on with what is known.
             known.ask_at = known.actions.as_ref().map(|_| Instant::now() + ANSWER_TIME_MAX);
         }
-        let answer = timeout(ANSWER_TIME_MAX, self.discover()).await.unwrap_or_else(|late| Err(late.into()));
+        let answer = self.discover().await;
         let mut known = self.known.lock();
         known.ask_at = Some(Instant::now() + if answer.is_ok() { KEPT_FOR } else { RETRY_AFTER });
         match answer {
@@ -91,14 +84,8 @@ impl Editor {
 
     async fn discover(&self) -> Result<Actions, BoxError> {
         let base = self.config.url.as_ref().map_or("", |url| url.0.trim_end_matches('/'));
-        let tls = HttpsConnectorBuilder::new().with_tls_config(client_tls(self.config.ca.as_deref())?);
-        let client: Client<_, Empty<Bytes>> =
-            Client::builder(TokioExecutor::new()).build(tls.https_or_http().enable_http1().build());
-        let response = client.get(format!("{base}/hosting/discovery").parse()?).await?;
-        if !response.status().is_success() {
-            return Err(format!("the answer is {}", response.status()).into());
-        }
-        let document = Limited::new(response.into_body(), DOCUMENT_BYTES_MAX).collect().await?.to_bytes();
+        let client = JsonClient::new(self.config.ca.as_deref())?;
+        let document = client.fetch(&format!("{base}/hosting/discovery"), DOCUMENT_BYTES_MAX).await?;
         parse(std::str::from_utf8(&document)?)
     }
 }
