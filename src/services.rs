@@ -128,7 +128,7 @@ impl Services {
         let metadata = MetadataAccess::new(metadata);
         let encryption = EncryptionService::new(metadata.clone(), keys);
         let objects = ObjectService::new(metadata.clone(), data.clone(), encryption.clone());
-        let drive = DriveService::new(metadata.clone(), data.clone());
+        let drive = DriveService::new(metadata.clone(), data.clone(), master_key);
         let accounts = AccountService::new(metadata.clone());
         let identity = IdentityService::new(metadata.clone(), master_key, accounts.clone());
         let policies = PolicyService::new(metadata.clone());

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Router;
 use http::Uri;
 use onggi_cluster::id::UserId;
+use tokio_util::task::AbortOnDropHandle;
 use utoipa_axum::router::UtoipaMethodRouter;
 use utoipa_axum::routes;
 
@@ -38,6 +39,7 @@ pub struct DriveApi {
     presigner: Arc<Presigner>,
     s3: S3Api,
     options: DriveOptions,
+    _thumbnail_keeper: Option<Arc<AbortOnDropHandle<()>>>,
 }
 
 /// What an operator has set.
@@ -61,11 +63,13 @@ impl DriveApi {
             office_tokens: SealKey::derive(master_key, "onggi office token v1"),
             presigner: Arc::new(presigner),
             options: DriveOptions::default(),
+            _thumbnail_keeper: None,
         }
     }
 
     pub fn with_options(self, options: DriveOptions) -> Self {
-        Self { options, ..self }
+        let keeper = options.thumbnails.as_ref().and_then(|thumbnails| thumbnails.keep_tidy(self.drive()));
+        Self { options, _thumbnail_keeper: keeper.map(Arc::new), ..self }
     }
 
     pub(crate) fn thumbnails(&self) -> Option<&Thumbnails> {

@@ -3,13 +3,15 @@
 //! Does not own: the effect of a change on the tree (cluster's `apply`), protocols (the drive API).
 //! Invariant: nobody reaches another user's tree, because the caller determines the tree, not the request. Members of a
 //! shared folder only have access through `read_within` and `change`, which check their membership and the folder.
+//! The records of WebDAV are the exception (`dav`).
 
+pub mod across;
 pub mod activity;
 pub mod actor;
 pub mod attributes;
 pub mod concatenation;
 pub mod content_hash;
-mod dav;
+pub mod dav;
 mod edits;
 pub mod entries;
 pub mod feed;
@@ -25,6 +27,8 @@ pub mod session_details;
 pub mod thumbnails;
 pub mod whole_folder;
 
+use std::sync::Arc;
+
 use actor::Actor;
 use onggi_cluster::DataClient;
 use onggi_cluster::id::{BucketId, EntryId, OwnerKey};
@@ -33,10 +37,12 @@ use onggi_cluster::metadata::key::{BucketSpace, TreeSpace};
 use onggi_cluster::metadata::names::drive_bucket_names;
 use onggi_cluster::metadata::outcome::{EntryChanged, Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
+use onggi_cluster::metadata::secret_box::SecretBox;
 use onggi_cluster::metadata::tree::command::{At, Below, TreeChange};
 use onggi_cluster::metadata::view::MetadataView;
 use whole_folder::FolderPermits;
 
+use super::drive_bucket::mac;
 use super::error::{Error, Result};
 use super::metadata_access::MetadataAccess;
 use super::principal::Principal;
@@ -54,14 +60,16 @@ pub struct DriveService {
     notifier: ChangeNotifier,
     late_hashes: LateHashes,
     places: FolderPermits,
+    thumbnail_box: Arc<SecretBox>,
 }
 
 impl DriveService {
-    pub(super) fn new(metadata: MetadataAccess, data: DataClient) -> Self {
+    pub(super) fn new(metadata: MetadataAccess, data: DataClient, master_key: &[u8; 32]) -> Self {
         let content = ContentReader::new(metadata.clone(), data.clone());
         let (notifier, late_hashes, places) =
             (ChangeNotifier::default(), LateHashes::default(), FolderPermits::default());
-        Self { metadata, data, content, notifier, late_hashes, places }
+        let thumbnail_box = Arc::new(SecretBox::new(&mac(master_key, b"onggi thumbnails v1", &[])));
+        Self { metadata, data, content, notifier, late_hashes, places, thumbnail_box }
     }
 
     /// Reads a consistent snapshot of what the actor can access, which may be in another user's tree.

@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 import sqlite3
 import subprocess
 import time
@@ -57,10 +58,14 @@ class SyncClient:
             self.dav.server.restart()
         process.kill()
         process.wait()
-        # After an error the client would skip the file for a while, unless its user asks it to try again.
-        (journal,) = folder.glob(".*sync_*.db")
-        with closing(sqlite3.connect(journal)) as database, database:
-            database.execute("DELETE FROM blacklist")
+        forget_errors(folder)
+
+
+def forget_errors(folder):
+    """After an error the client would skip the file for a while, unless its user asks it to try again."""
+    (journal,) = folder.glob(".*sync_*.db")
+    with closing(sqlite3.connect(journal)) as database, database:
+        database.execute("DELETE FROM blacklist")
 
 
 def files(folder):
@@ -124,6 +129,49 @@ def test_a_sync_goes_on_after_kills(program, tmp_path):
         client.sync(second)
         client.sync(first)
         assert files(first) == files(second) and dav.drive.tree() == before and len(files(first)) == 62
+
+
+def test_a_sync_follows_what_others_share(drive_server, tmp_path):
+    ana, ben = Dav(drive_server, "sharing-ana"), Dav(drive_server, "sharing-ben")
+    local, client = tmp_path / "local", SyncClient("nextcloudcmd", ben, tmp_path)
+    shared = local / "Shared with me/sharing-ana"
+    (local / "own").mkdir(parents=True)
+    write(local / "own/mine", b"mine", 1_600_000_000)
+    for path in ("/desk/team/sub/a", "/desk/team/b", "/desk/news/c", "/desk/plan", "/desk/secret"):
+        ana.drive.put(path, path.encode())
+    for path, role in [("/desk/team", "editor"), ("/desk/news", "viewer"), ("/desk/plan", "editor")]:
+        ana.share(path, ben, role)
+    client.sync(local)
+    assert sorted(files(shared)) == ["news", "news/c", "plan", "team", "team/b", "team/sub", "team/sub/a"]
+    assert client.sync(local) == ["PROPFIND"] * 2, "the root's properties, and what is in it"
+
+    ana.drive.put("/desk/team/sub/a", b"by ana")
+    write(shared / "team/large", payload(3 * MIB), 1_600_000_000)
+    write(shared / "plan", b"by ben", 1_600_000_000)
+    (shared / "team/b").rename(local / "b")
+    (local / "own").rename(shared / "team/given")
+    (shared / "news/c").unlink()
+    client.begin(local).wait(300)
+    client.sync(local)
+    assert [(shared / name).read_bytes() for name in ("team/sub/a", "news/c")] == [b"by ana", b"/desk/news/c"]
+    assert [ana.drive.get(f"/desk/{name}") for name in ("team/large", "plan", "team/given/mine")] == [payload(3 * MIB), b"by ben", b"mine"]
+    assert list(ben.drive.tree()) == ["/b"] and "/desk/team/b" not in ana.drive.tree()
+    assert (shared / "team/given/mine").stat().st_mtime == 1_600_000_000
+
+    # The client takes back what is done to the shares as a whole, and the owner loses nothing.
+    before, whole = ana.drive.tree(), sorted(files(local))
+    for change in (lambda: (shared / "team").rename(local / "moved"), lambda: shutil.rmtree(shared.parent)):
+        change()
+        client.begin(local).wait(300)
+        forget_errors(local)
+        assert sorted(files(local)) == whole
+    shutil.rmtree(shared / "team")
+    ana.share("/desk/news", ben, None)
+    client.sync(local)
+    assert os.listdir(shared) == ["plan"] and ben.status("PROPFIND", "/Shared with me/sharing-ana/team", Depth="0") == 404
+    ana.share("/desk/plan", ben, None)
+    client.sync(local)
+    assert list(files(local)) == ["b"] and ana.drive.tree() == before
 
 
 def listed(dav, url):

@@ -1,6 +1,7 @@
 """WebDAV with litmus, rclone, cadaver and mounts, and the requests that these do not send."""
 
 import hashlib
+import http.client
 import os
 import pty
 import re
@@ -57,6 +58,11 @@ class Dav:
     def status(self, *arguments, **headers):
         return self.ask(*arguments, **headers).status_code
 
+    def share(self, path, other, role):
+        """Without a role, it ends the share."""
+        member = {"path": path, "user": other.user.name} | ({"role": role} if role else {})
+        self.session.post(f"{self.server.web}/members/{'set' if role else 'remove'}", json=member).raise_for_status()
+
 
 @pytest.fixture
 def dav(drive_server, request):
@@ -94,6 +100,27 @@ def test_rclone_syncs_a_tree_with_its_times(dav, tmp_path):
     rclone("sync", "dav:moved", tmp_path / "back")
     assert describe_tree(tmp_path / "back") == describe_tree(source)
     assert [(tmp_path / "back" / name).stat().st_mtime for name in ("empty", "large")] == [1_400_000_000, 1_500_000_000]
+
+
+def test_rclone_works_in_what_others_share(dav, tmp_path):
+    owner, shared, source = Dav(dav.server, "rclone-owner"), "dav:Shared with me/rclone-owner", tmp_path / "source"
+    for path, role in [("/team", "editor"), ("/news", "viewer")]:
+        owner.drive.put(f"{path}/a", b"of the owner")
+        owner.share(path, dav, role)
+    (source / "sub").mkdir(parents=True)
+    (source / "sub/large").write_bytes(payload(12 * MIB))
+    environment, run = rclone_remote(dav), dav.server.endpoint.runner(tmp_path)
+
+    def rclone(*arguments):
+        return run("rclone", "--ca-cert", dav.user.ca_file, "--retries", "1", *arguments, **environment)
+
+    rclone("sync", source, f"{shared}/team")
+    rclone("copy", f"{shared}/news", f"{shared}/team/copied")
+    rclone("move", f"{shared}/team/sub", "dav:taken/sub")
+    rclone("copy", "dav:", tmp_path / "back")
+    assert describe_tree(tmp_path / "back/taken") == describe_tree(source)
+    assert (tmp_path / "back/Shared with me/rclone-owner/team/copied/a").read_bytes() == b"of the owner"
+    assert list(owner.drive.tree()) == ["/news", "/news/a", "/team", "/team/copied", "/team/copied/a"]
 
 
 def test_cadaver(dav, tmp_path):
@@ -184,7 +211,18 @@ def test_curl_sees_the_refusal_of_a_large_upload_over_http2(dav, tmp_path):
 
     login = f"{dav.user.name}:{dav.password}"
     assert [curl(20 * MIB, "-u", f"{login}wrong"), curl(20 * MIB, "-u", login, "-H", 'If-Match: "other"')] == ["2 401", "2 412"]
-    assert [curl(3 * MIB), curl(3 * MIB, "--anyauth", "-u", login)] == ["2 401", "2 201"]
+    assert [curl(3 * MIB), curl(20 * MIB, "--anyauth", "-u", login)] == ["2 401", "2 201"]
+
+
+def test_what_the_file_managers_of_kde_and_gnome_need(dav):
+    """KDE sends a whole file before it learns that it needs a password. GNOME takes a negative number for free space."""
+    connection = http.client.HTTPSConnection(dav.user.host, context=dav.user.trust(), timeout=60)
+    connection.request("PUT", f"{urlsplit(dav.url).path}/large", bytes(64 * MIB))
+    assert connection.getresponse().status == 401
+    connection.close()
+    asked = '<propfind xmlns="DAV:"><prop><quota-available-bytes/></prop></propfind>'
+    answers = [dav.ask("PROPFIND", "/", asked, Depth="0", User_Agent=agent).text for agent in ("gvfs/1.50.3", "Mozilla/5.0 (Linux) mirall/3.7.3")]
+    assert [">-3<" in answer for answer in answers] == [False, True]
 
 
 def test_a_move_with_a_condition_takes_no_newer_contents(dav):

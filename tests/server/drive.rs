@@ -16,6 +16,7 @@ mod limits;
 pub mod links;
 mod mass_delete;
 mod members;
+mod mounts;
 mod office;
 mod parallel;
 mod presigned;

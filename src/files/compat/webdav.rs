@@ -8,12 +8,15 @@ mod document;
 mod entries;
 mod listing;
 mod locks;
+mod mounts;
 mod nextcloud;
 mod properties;
 mod shares;
 mod trash;
 mod upload;
 mod versions;
+
+use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
@@ -23,14 +26,13 @@ use axum::routing::{any, options};
 use http::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode, Uri};
-use onggi_cluster::id::EntryId;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::TreePath;
 use onggi_cluster::metadata::tree::command::At;
-use onggi_cluster::metadata::tree::dav::DavRecord;
 use percent_encoding::percent_decode_str;
 
 use crate::files::auth::{self, AuthError, whole_seconds};
+use crate::files::compat::webdav::mounts::{Home, Index, Mount, Mounts, Spot};
 use crate::files::error::{DriveError, Result};
 use crate::files::router::DriveApi;
 use crate::observability::access;
@@ -75,11 +77,14 @@ enum Place {
     Restore,
 }
 
-/// A request of an authenticated user.
+/// A request of an authenticated user, in their own drive or in one share. Paths begin there.
+#[derive(Clone)]
 struct Asked<'a> {
     drive: &'a DriveService,
+    mounts: Mounts<'a>,
+    head: &'a Parts,
     actor: Actor,
-    head: Parts,
+    mount: Option<Arc<Mount>>,
 }
 
 async fn answer(State(api): State<DriveApi>, request: Request) -> Response {
@@ -87,9 +92,14 @@ async fn answer(State(api): State<DriveApi>, request: Request) -> Response {
     if head.method == Method::OPTIONS {
         return abilities();
     }
+    if head.method == Method::PUT && !head.headers.contains_key(AUTHORIZATION) {
+        upload::hear_out(&head.headers, body).await;
+        return failure(AuthError(AccountError::NoProof).into());
+    }
     let answered = async {
-        let actor = actor(&api, &head).await?;
-        Asked { drive: api.drive(), actor, head }.run(body).await
+        let user = actor(&api, &head).await?;
+        let mounts = Mounts { api: &api, user: &user };
+        Asked { drive: api.drive(), mounts, head: &head, actor: user.clone(), mount: None }.run(body).await
     };
     Box::pin(answered).await.unwrap_or_else(failure)
 }
@@ -144,12 +154,20 @@ fn forbidden(message: &str) -> DriveError {
     DriveError::new(StatusCode::FORBIDDEN, "denied", message)
 }
 
+fn not_in_a_share() -> DriveError {
+    forbidden("this folder only lists what others share with you: nothing can be added, moved or deleted here")
+}
+
+fn overloaded() -> DriveError {
+    DriveError::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", "too many changes at once: try again")
+}
+
 fn precondition_failed(message: &str) -> DriveError {
     DriveError::new(StatusCode::PRECONDITION_FAILED, "precondition_failed", message)
 }
 
 impl Place {
-    /// `user` is the caller, who reaches no other drive.
+    /// `user` is the caller, whose name is in all their addresses.
     fn parse(address: &str, user: &str) -> Result<Self> {
         let decode = |part: &str| percent_decode_str(part).decode_utf8().map(String::from);
         let parts =
@@ -197,15 +215,34 @@ impl Asked<'_> {
             Place::Versions { file, version } => return versions::answer(self, &file, version.as_deref(), body).await,
             Place::Restore => return Err(not_allowed("this address is only the destination of a MOVE")),
         };
-        match method {
-            "PROPFIND" => properties::find(self, &base, path, body).await,
-            "PROPPATCH" => properties::patch(self, &base, path, body).await,
+        match self.mounts.resolve(&path).await? {
+            Spot::Own => self.on_entry(&base, path, body).await,
+            Spot::Shared(mount, path) => self.within(Some(mount)).on_entry(&base, path, body).await,
+            Spot::Index(index) => self.on_index(&base, &index, body).await,
+            Spot::Nowhere if ["PUT", "MKCOL", "LOCK"].contains(&method) => Err(not_in_a_share()),
+            Spot::Nowhere => Err(DriveError::not_found("there is no such file or folder")),
+        }
+    }
+
+    async fn on_index(&self, base: &str, index: &Index, body: Body) -> Result<Response> {
+        match self.head.method.as_str() {
+            "PROPFIND" => properties::find_in_index(self, base, index, body).await,
+            "GET" | "HEAD" => Ok(StatusCode::OK.into_response()),
+            "MKCOL" => Err(not_allowed("the name is taken")),
+            _ => Err(not_in_a_share()),
+        }
+    }
+
+    async fn on_entry(&self, base: &str, path: TreePath, body: Body) -> Result<Response> {
+        match self.head.method.as_str() {
+            "PROPFIND" => properties::find(self, base, path, body).await,
+            "PROPPATCH" => properties::patch(self, base, path, body).await,
             "GET" | "HEAD" => entries::get(self, path).await,
             "PUT" => upload::put(self, path, body).await,
             "MKCOL" => entries::make_folder(self, path, body).await,
             "DELETE" => entries::delete(self, path).await,
             "COPY" | "MOVE" => entries::copy_or_move(self, path).await,
-            "LOCK" => locks::lock(self, &base, path, body).await,
+            "LOCK" => locks::lock(self, base, path, body).await,
             "UNLOCK" => locks::unlock(self, path).await,
             _ => Err(not_implemented("the method is not supported")),
         }
@@ -216,17 +253,28 @@ impl Asked<'_> {
         self.head.headers.get(name).map(|value| std::str::from_utf8(value.as_bytes()).unwrap_or("\u{fffd}").trim())
     }
 
-    /// Returns the record as it is afterwards.
-    async fn change_dav(&self, entry: EntryId, change: impl Fn(&mut DavRecord) -> Result<()>) -> Result<DavRecord> {
-        for _ in 0..ATTEMPTS_MAX {
-            let before = self.drive.dav(&self.actor, entry).await?;
-            let mut record = before.clone();
-            change(&mut record)?;
-            if record == before || self.drive.set_dav(&self.actor, entry, record.clone()).await? {
-                return Ok(record);
-            }
-        }
-        Err(DriveError::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", "too many changes at once: try again"))
+    /// Returns the same request in a share, or in the user's own drive.
+    fn within(&self, mount: Option<Arc<Mount>>) -> Self {
+        let actor = mount.as_ref().map_or(self.mounts.user, |mount| &mount.shared.actor).clone();
+        Self { actor, mount, ..*self }
+    }
+
+    /// Follows a path of WebDAV. Returns `None` if it leads neither into the user's own drive nor into a share.
+    async fn at(&self, path: TreePath) -> Result<Option<(Self, TreePath)>> {
+        Ok(match self.mounts.resolve(&path).await? {
+            Spot::Own => Some((self.within(None), path)),
+            Spot::Shared(mount, path) => Some((self.within(Some(mount)), path)),
+            Spot::Index(_) | Spot::Nowhere => None,
+        })
+    }
+
+    fn home(&self) -> Home {
+        self.mount.clone().map_or(Home::Own, Home::Shared)
+    }
+
+    /// Returns whether another actor is in the same drive, or the same share.
+    fn is_with(&self, other: &Actor) -> bool {
+        (self.actor.principal.user, &self.actor.member) == (other.principal.user, &other.member)
     }
 
     async fn entry(&self, path: &TreePath) -> Result<Option<Entry>> {
@@ -249,9 +297,9 @@ impl Asked<'_> {
         }
     }
 
-    fn destination(&self) -> Result<TreePath> {
+    async fn destination(&self) -> Result<(Self, TreePath)> {
         match self.destination_place()? {
-            Place::Entry { path, .. } => Ok(path),
+            Place::Entry { path, .. } => self.at(path).await?.ok_or_else(not_in_a_share),
             _ => Err(forbidden("the destination is not in the drive")),
         }
     }
@@ -264,7 +312,7 @@ impl Asked<'_> {
             Ok(uri) if uri.query().is_none() && !address.contains('#') => uri.path().to_owned(),
             _ => return Err(DriveError::invalid("the header Destination is no percent-encoded address")),
         };
-        match Place::parse(&path, &self.actor.principal.name) {
+        match Place::parse(&path, &self.mounts.user.principal.name) {
             Err(error) if error.status == StatusCode::NOT_FOUND => {
                 Err(forbidden("the destination is not in the drive"))
             }

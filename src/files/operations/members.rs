@@ -166,8 +166,8 @@ pub async fn remove(
 )]
 pub async fn shared_with_me(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive) -> Result<Json<SharedFolders>> {
     let mut listed = SharedFolders { folders: Vec::new(), files: Vec::new() };
-    for mut shared in api.shares().all_shared_with(&actor).await? {
-        match shared.file.take().map(|file| EntryJson::new(&file.0, &file.1)) {
+    for shared in api.shares().shared_with(&actor, None).await? {
+        match (!shared.top.record.is_folder()).then(|| EntryJson::new(&shared.actor, &shared.top)) {
             Some(entry) => listed.files.push(SharedFileJson { shared: shared.into(), entry }),
             None => listed.folders.push(shared.into()),
         }

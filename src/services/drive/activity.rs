@@ -58,6 +58,9 @@ impl DriveService {
     }
 
     pub async fn star(&self, actor: &Actor, at: At, is_starred: bool) -> Result<()> {
+        if actor.member.is_some() {
+            return Err(Error::Refused(Refusal::RoleForbids));
+        }
         let entry = self.entry(actor, at).await?.record.id;
         for _ in 0..RESOLVE_ATTEMPTS_MAX {
             let mut record = self.dav(actor, entry).await?;

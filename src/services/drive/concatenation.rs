@@ -95,12 +95,12 @@ impl DriveService {
     }
 
     /// Returns the content of a session like that of an object with a manifest.
-    async fn stored_session(&self, actor: &Actor, session: &Session) -> Result<StoredContent> {
+    pub(super) async fn stored_session(&self, actor: &Actor, session: &Session) -> Result<StoredContent> {
         let (owner, upload, count) = (actor.principal.owner_key(), session.record.session, session.record.parts);
         let (bucket, parts) = self
-            .read(actor, move |view, tree| {
-                let parts = upload::query::parts(view, owner, tree.0.bucket, upload, 0, usize::from(count))?;
-                Ok((tree.0.bucket, parts))
+            .read_within(actor, move |view, reach| {
+                let bucket = reach.tree.0.bucket;
+                Ok((bucket, upload::query::parts(view, owner, bucket, upload, 0, usize::from(count))?))
             })
             .await?;
         let manifest = ManifestRecord { parts: parts.iter().map(|part| (part.number, part.bytes)).collect() };
@@ -131,7 +131,7 @@ impl DriveService {
 }
 
 /// The error comes from stored data that could not be read, not from the client's body.
-fn of_source(error: Error) -> Error {
+pub(super) fn of_source(error: Error) -> Error {
     match error {
         Error::Body(source) => match source.downcast::<onggi_cluster::Error>() {
             Ok(cluster) => Error::Cluster(*cluster),

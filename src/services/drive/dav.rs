@@ -1,28 +1,143 @@
-//! What only WebDAV asks of a tree: a move with a condition, the chunks of an upload, what is shared of it.
+//! What only WebDAV asks of a tree: properties, locks, a move with a condition, the chunks of an upload, what is shared of
+//! it.
+//! Invariant: a member sees the locks that bear on the shared folder, changes only those in it, and does not learn where
+//! it is. `apply` takes these records from the owner only, so a member's role is checked here, just before the change.
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
 use onggi_cluster::id::{EntryId, UploadId, UserId};
 use onggi_cluster::metadata::key::{self, BucketKey, Key, TreeKey};
+use onggi_cluster::metadata::limits::DAV_LOCKS;
+use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::tree::command::{At, Below, SeenEntry, TreeChange};
-use onggi_cluster::metadata::tree::{self, TreePath};
+use onggi_cluster::metadata::tree::dav::{self, DavLock, DavRecord};
+use onggi_cluster::metadata::tree::{self, EntryName, TreePath};
 use onggi_cluster::metadata::upload;
-use onggi_cluster::metadata::view::KeyRange;
+use onggi_cluster::metadata::view::{KeyRange, MetadataView};
+use onggi_storage_engine::format::Level;
 
-use super::actor::Actor;
+use super::actor::{Actor, Reach};
 use super::entries::Entry;
 use super::{DriveService, changed};
-use crate::services::error::Result;
+use crate::services::error::{Error, Result};
+use crate::services::fresh;
 
 /// Of a drive with more links or members, not all entries are marked.
 const LINKS_MAX: usize = 10_000;
 /// Records of parts hold small contents themselves, so not all are read at once.
 const PARTS_PAGE: usize = 256;
 
+/// The locks of a tree that have not expired, as one actor has read them.
+pub struct Locks {
+    /// With the actor's paths. A lock of a folder above a shared one has the path of that.
+    pub seen: Vec<DavLock>,
+    record: DavRecord,
+    /// The actor's top: from the root of the tree, and as the actor names it.
+    top: (String, String),
+    /// Members leave half of the locks to the owner.
+    total_max: usize,
+}
+
+/// Returns a path as locks have it: folded, with a slash before each name.
+pub fn lock_path(path: &[EntryName]) -> String {
+    path.iter().flat_map(|name| ["/", &name.key]).collect()
+}
+
+/// Returns the rest of the path of a lock, if it is `outer` or below it.
+pub fn lock_path_below<'p>(outer: &str, inner: &'p str) -> Option<&'p str> {
+    inner.strip_prefix(outer).filter(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+impl Locks {
+    fn new(mut record: DavRecord, top: (String, String), total_max: usize) -> Self {
+        let now_ms = fresh::unix_ms();
+        record.locks.retain(|lock| lock.expires_ms > now_ms);
+        let mut locks = Self { seen: Vec::new(), record, top, total_max };
+        locks.seen = locks.record.locks.iter().filter_map(|lock| locks.shown(lock)).collect();
+        locks
+    }
+
+    fn shown(&self, lock: &DavLock) -> Option<DavLock> {
+        let (rooted, shown) = &self.top;
+        let from_above = || lock_path_below(&lock.path, rooted).filter(|_| lock.is_deep).map(|_| "");
+        let rest = lock_path_below(rooted, &lock.path).or_else(from_above)?;
+        Some(DavLock { path: format!("{shown}{rest}"), ..lock.clone() })
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.record.locks.len() >= self.total_max
+    }
+
+    /// Returns the record with `seen` in it, or `None` if that would change a lock outside of the actor's top.
+    fn into_record(self) -> Option<DavRecord> {
+        let (rooted, shown) = &self.top;
+        let (mut seen, mut locks) = (self.seen.clone(), self.record.locks.clone());
+        locks.retain(|lock| lock_path_below(rooted, &lock.path).is_none());
+        for above in locks.iter().filter_map(|lock| self.shown(lock)) {
+            seen.remove(seen.iter().position(|lock| *lock == above)?);
+        }
+        for lock in seen {
+            locks.push(DavLock { path: format!("{rooted}{}", lock_path_below(shown, &lock.path)?), ..lock });
+        }
+        Some(DavRecord { locks, ..self.record })
+    }
+}
+
 impl DriveService {
+    /// Returns what WebDAV clients have stored with an entry.
+    pub async fn dav(&self, actor: &Actor, entry: EntryId) -> Result<DavRecord> {
+        let found = self.read_within(actor, move |view, reach| {
+            reach.holds(view, entry)?.then(|| dav::dav(view, reach.tree, entry)).transpose()
+        });
+        found.await?.ok_or(Error::Refused(Refusal::NoSuchEntry))
+    }
+
+    /// Stores a record that `dav` returned and the caller changed. Returns `false` if somebody else was faster.
+    pub async fn set_dav(&self, actor: &Actor, entry: EntryId, read: DavRecord) -> Result<bool> {
+        self.check_editor_of(actor, entry).await?;
+        self.store_dav(actor, entry, read).await
+    }
+
+    pub async fn locks(&self, actor: &Actor) -> Result<Locks> {
+        let top = actor.member.as_ref().map(|member| member.folder);
+        self.read_within(actor, move |view, reach| {
+            let record = dav::dav(view, reach.tree, EntryId::ROOT)?;
+            let Some(top) = top else { return Ok(Locks::new(record, Default::default(), DAV_LOCKS)) };
+            let rooted = reach.rooted(&[]);
+            let is_file = reach.find(view, &At::Entry(top))?.is_some_and(|top| !top.record.is_folder());
+            let shown = &rooted[rooted.len().saturating_sub(is_file.into())..];
+            Ok(Locks::new(record, (lock_path(&rooted), lock_path(shown)), DAV_LOCKS / 2))
+        })
+        .await
+    }
+
+    /// Stores what `locks` returned and the caller changed. Returns `false` if somebody else was faster.
+    pub async fn set_locks(&self, actor: &Actor, read: Locks) -> Result<bool> {
+        self.check_editor_of(actor, actor.member.as_ref().map_or(EntryId::ROOT, |member| member.folder)).await?;
+        self.store_dav(actor, EntryId::ROOT, read.into_record().ok_or(Error::Refused(Refusal::RoleForbids))?).await
+    }
+
+    async fn check_editor_of(&self, actor: &Actor, entry: EntryId) -> Result<()> {
+        let may = move |view: &dyn MetadataView, reach: &Reach| Ok(reach.is_editors() && reach.holds(view, entry)?);
+        match actor.member.is_none() || self.read_within(actor, may).await? {
+            true => Ok(()),
+            false => Err(Error::Refused(Refusal::RoleForbids)),
+        }
+    }
+
+    async fn store_dav(&self, actor: &Actor, entry: EntryId, read: DavRecord) -> Result<bool> {
+        self.metadata.require_level(Level(2)).await?;
+        let (owner, next) = (Actor { member: None, ..actor.clone() }, DavRecord { step: read.step + 1, ..read });
+        match self.change(&owner, TreeChange::SetDav { entry, next }).await {
+            Err(Error::Refused(Refusal::PreconditionFailed)) => Ok(false),
+            changed => changed.map(|_| true),
+        }
+    }
+
     /// Returns `StaleRevision` if the entry itself has changed since it was `seen`. Changes below a folder do not count.
+    /// It is for the owner only: no command has both this condition and the checks of a member.
     pub async fn move_unchanged(&self, actor: &Actor, seen: &Entry, to: TreePath) -> Result<Entry> {
         let bucket = self.read(actor, |_, tree| Ok(tree.0.bucket)).await?;
         let (entry, changed_seq) = (seen.record.id, seen.record.changed_seq);
@@ -41,8 +156,8 @@ impl DriveService {
 
     /// Returns the sizes of the parts that a session has stored, in order.
     pub async fn part_sizes(&self, actor: &Actor, session: UploadId) -> Result<Vec<u64>> {
-        self.read(actor, move |view, tree| {
-            let (mut sizes, mut after) = (Vec::new(), 0);
+        self.read_within(actor, move |view, reach| {
+            let (tree, mut sizes, mut after) = (reach.tree, Vec::new(), 0);
             loop {
                 let parts = upload::query::parts(view, tree.0.owner, tree.0.bucket, session, after, PARTS_PAGE)?;
                 let Some(last) = parts.last() else { return Ok(sizes) };

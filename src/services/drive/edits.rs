@@ -35,8 +35,8 @@ impl DriveService {
         (claims, pieces): (FileClaims, Pieces),
     ) -> Result<EntryChanged> {
         let head = &file.record.file().ok_or(Error::Refused(Refusal::NotAFile))?.head;
-        let is_alone =
-            actor.member.is_some() && matches!(self.membership(actor).await?, Membership::Stands { file: Some(_), .. });
+        let is_alone = actor.member.is_some()
+            && matches!(self.membership(actor).await?, Membership::Stands { top, .. } if !top.record.is_folder());
         let path = name::tree_path(&file.path)?;
         let target = |path, rev, autorename| FileTarget {
             path,

@@ -6,11 +6,9 @@ use onggi_cluster::metadata::bucket;
 use onggi_cluster::metadata::key::TreeSpace;
 use onggi_cluster::metadata::outcome::{EntryChanged, Outcome, Refusal};
 use onggi_cluster::metadata::tree::command::{At, AutoRename, TreeChange};
-use onggi_cluster::metadata::tree::dav::{self, DavRecord};
 use onggi_cluster::metadata::tree::query::{Found, OriginalsPage, Whereabouts};
 use onggi_cluster::metadata::tree::{self, EntryRecord, Totals, TrashRecord, TreePath};
 use onggi_cluster::metadata::view::MetadataView;
-use onggi_storage_engine::format::Level;
 
 use crate::observability::access;
 use crate::services::drive::DriveService;
@@ -160,21 +158,6 @@ impl DriveService {
                     purged => purged?,
                 }
             }
-        }
-    }
-
-    /// Returns what WebDAV clients have stored with an entry.
-    pub async fn dav(&self, actor: &Actor, entry: EntryId) -> Result<DavRecord> {
-        self.read(actor, move |view, tree| dav::dav(view, tree, entry)).await
-    }
-
-    /// Stores a record that `dav` returned and the caller changed. Returns `false` if somebody else was faster.
-    pub async fn set_dav(&self, actor: &Actor, entry: EntryId, read: DavRecord) -> Result<bool> {
-        self.metadata.require_level(Level(2)).await?;
-        let next = DavRecord { step: read.step + 1, ..read };
-        match self.change(actor, TreeChange::SetDav { entry, next }).await {
-            Err(Error::Refused(Refusal::PreconditionFailed)) => Ok(false),
-            changed => changed.map(|_| true),
         }
     }
 

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
-use crate::services::drive::actor::Actor;
+use crate::services::drive::actor::{Actor, Reach};
 use crate::services::drive::entries::Entry;
 use crate::services::drive::{DriveService, space};
 use crate::services::error::{Error, Result};
@@ -74,13 +74,17 @@ impl DriveService {
         self.go_on(actor, Position { stage, ..begin }, limit).await
     }
 
-    /// Returns a folder of the actor's own drive and the pages of what is directly in it, all of one state. Unlike `list`,
+    /// Returns a folder and the pages of what is directly in it, all of one state. Unlike `list`,
     /// this leaves out nothing that changes meanwhile. The records of WebDAV are empty unless `with_dav` is set.
     pub async fn children(&self, actor: &Actor, folder: EntryId, with_dav: bool) -> Result<(Entry, ChildrenPages)> {
-        let tree = self.read(actor, |_, tree| Ok(tree)).await?;
+        let (tree, member) = (self.read_within(actor, |_, reach| Ok(reach.tree)).await?, actor.member.clone());
         let moment = self.metadata.hold(actor.principal.owner_key()).await?;
-        let found = moment.read(move |view| tree::query::find(view, tree, &At::Entry(folder))).await?;
-        let top = Entry::from(found.ok_or(Error::Refused(Refusal::NoSuchEntry))?);
+        let found = moment.read(move |view| {
+            let reach =
+                member.as_ref().map_or(Ok(Some(Reach::own(tree))), |member| Reach::of_member(view, tree, member))?;
+            reach.map_or(Ok(None), |reach| reach.find(view, &At::Entry(folder)))
+        });
+        let top = found.await?.ok_or(Error::Refused(Refusal::NoSuchEntry))?;
         let path = top.path.trim_end_matches('/').to_owned();
         let read = move |view: &dyn MetadataView, after| {
             let walk = Walk {

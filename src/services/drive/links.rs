@@ -132,8 +132,8 @@ pub(crate) enum Membership {
     Stands {
         name: String,
         member: MemberRecord,
-        /// Set if a single file is shared, with its path for members.
-        file: Option<Box<Entry>>,
+        /// The shared folder or file, with its path for members.
+        top: Box<Entry>,
     },
 }
 
@@ -174,10 +174,9 @@ impl DriveService {
                 let Some(folder) = SharedFolder::open(view, tree, member.folder, member.user)? else {
                     return Ok(Membership::Away);
                 };
-                let file = if folder.is_file() { folder.find(view, &At::Entry(member.folder))? } else { None };
-                let file =
-                    file.map(|found| Box::new(Entry { path: folder.shown(&found.path()), record: found.record }));
-                Ok(Membership::Stands { name: folder.name().to_owned(), member: folder.member(), file })
+                let Some(top) = folder.find(view, &At::Entry(member.folder))? else { return Ok(Membership::Away) };
+                let top = Box::new(Entry { path: folder.shown(&top.path()), record: top.record });
+                Ok(Membership::Stands { name: folder.name().to_owned(), member: folder.member(), top })
             })
             .await?;
         Ok(found.unwrap_or(Membership::Gone))

@@ -112,6 +112,12 @@ pub(super) fn split(name: &EntryName, is_folder: bool) -> (EntryName, EntryName)
     (part(stem[..cut].trim_end()), part(extension))
 }
 
+/// Returns `report (label).pdf`. The label must be short, and valid in a name.
+pub fn labelled(name: &EntryName, is_folder: bool, label: &str) -> EntryName {
+    let (stem, extension) = split(name, is_folder);
+    part(&format!("{} ({label}){}", stem.name, extension.name))
+}
+
 /// Checks the rules for all trees. Every system must support a name, because otherwise it would not sync the file.
 /// Colons are the exception: programs that are written for Dropbox put times into names, and cannot be told otherwise.
 /// Sync clients on Windows skip such a file, and say so.

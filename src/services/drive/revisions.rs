@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use onggi_cluster::id::{EntryId, OwnerKey};
+use onggi_cluster::metadata::key::TreeSpace;
 use onggi_cluster::metadata::object::Content;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::command::{At, TreeChange};
@@ -151,6 +152,7 @@ pub(super) fn known_file(
 pub struct StoredFile {
     pub entry: Entry,
     pub revision: RevisionRecord,
+    pub(super) tree: TreeSpace,
     content: StoredContent,
 }
 
@@ -174,7 +176,7 @@ impl DriveService {
                     return Ok(Err(Refusal::NoSuchRevision));
                 };
                 let content = stored_content(view, owner, &revision)?;
-                Ok(Ok(StoredFile { entry: file.entry, revision, content }))
+                Ok(Ok(StoredFile { entry: file.entry, revision, tree: reach.tree, content }))
             })
             .await?;
         found.map_err(Error::Refused)

@@ -1,9 +1,10 @@
 //! Thumbnails: small pictures of stored files (docs/internals/file-tree.md).
 //! Owns: which of them are kept, whose turn it is, and the processes that make them. Does not own: who may see one. The
 //! caller proves that with the `StoredFile`.
-//! Invariant: neither a thumbnail nor the bytes that it is made of are written to a disk.
+//! Invariant: the bytes that a thumbnail is made of are not written to a disk, and the thumbnail only encrypted.
 
 pub mod maker;
+pub mod on_disk;
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -27,11 +28,13 @@ use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::Signal;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::services::Error;
 use crate::services::drive::DriveService;
 use crate::services::drive::revisions::StoredFile;
 use crate::services::drive::thumbnails::maker::Source;
+use crate::services::drive::thumbnails::on_disk::OnDisk;
 
 /// Limit for pictures and PDFs, which are held in memory whole.
 const SOURCE_BYTES_MAX: u64 = 128 << 20;
@@ -71,7 +74,7 @@ impl From<io::Error> for ThumbnailError {
 
 /// One for all disks of a process. Cheap to clone.
 #[derive(Clone)]
-pub struct Thumbnails(Arc<Shared>);
+pub struct Thumbnails(Arc<Shared>, Option<OnDisk>);
 
 struct Shared {
     kept: Cache<Key, Kept, BySize>,
@@ -115,7 +118,17 @@ impl Thumbnails {
     pub fn new(jobs: NonZeroUsize, kept_bytes: u64) -> Self {
         let items = usize::try_from(kept_bytes / USUAL_BYTES).unwrap_or(usize::MAX).max(1);
         let (kept, running) = (Cache::with_weighter(items, kept_bytes, BySize), Semaphore::new(jobs.get()));
-        Self(Arc::new(Shared { kept, jobs, running, owners: Mutex::default() }))
+        Self(Arc::new(Shared { kept, jobs, running, owners: Mutex::default() }), None)
+    }
+
+    /// Keeps them across restarts, too.
+    pub fn and_on_disk(self, on_disk: OnDisk) -> Self {
+        Self(self.0, Some(on_disk))
+    }
+
+    /// Removes the thumbnails of files that are gone from the disk, until the result is dropped.
+    pub fn keep_tidy(&self, drive: &DriveService) -> Option<AbortOnDropHandle<()>> {
+        self.1.clone().map(|on_disk| AbortOnDropHandle::new(tokio::spawn(on_disk.keep_tidy(drive.clone()))))
     }
 
     /// Requests for the same thumbnail wait for one process, which ends when the request that began it does.
@@ -129,6 +142,12 @@ impl Thumbnails {
         let key = Key { owner, entry: file.entry.record.id, rev: revision.rev, md5: revision.etag.md5, source, edge };
         if let Some(kept) = self.0.kept.get(&key) {
             return kept.map_err(ThumbnailError::Impossible);
+        }
+        if let Some(on_disk) = &self.1
+            && let Some(picture) = on_disk.get(drive, file, source, edge).await
+        {
+            self.0.kept.insert(key, Ok(picture.clone()));
+            return Ok(picture);
         }
         let missing = "the server lacks the program for its type (heif-thumbnailer, pdftoppm, ffmpeg)";
         let missing = ThumbnailError::Impossible(missing);
@@ -147,6 +166,13 @@ impl Thumbnails {
                 Some(program) => make(input, Source::Video, edge, Some(program)).await,
                 None => Ok(made),
             }
+        };
+        let making = async {
+            let made = making.await?;
+            if let (Some(on_disk), Ok(picture)) = (&self.1, &made) {
+                on_disk.put(drive, file, source, edge, picture).await;
+            }
+            Ok::<_, ThumbnailError>(made)
         };
         let kept = timeout(TIME_MAX, self.0.kept.get_or_insert_async(&key, making)).await;
         kept.map_err(|_| ThumbnailError::Busy)??.map_err(ThumbnailError::Impossible)

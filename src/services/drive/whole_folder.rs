@@ -58,7 +58,7 @@ pub struct Member {
 /// A file as it was in the snapshot, identified by its revision.
 #[derive(Clone, Copy)]
 pub struct FixedFile {
-    entry: EntryId,
+    pub(super) entry: EntryId,
     rev: u64,
     pub bytes: u64,
 }

@@ -48,8 +48,10 @@ pub struct SharedWithMe {
     pub name: String,
     pub owner: String,
     pub member: MemberRecord,
-    /// Set if a single file is shared, with the actor who reaches it.
-    pub file: Option<Box<(Actor, Entry)>>,
+    /// The user as a member of it.
+    pub actor: Actor,
+    /// The shared folder or file.
+    pub top: Entry,
 }
 
 impl ShareService {
@@ -114,15 +116,26 @@ impl ShareService {
         Ok(())
     }
 
-    /// Returns the folders of others that the actor is a member of.
-    pub async fn shared_with(&self, actor: &Actor) -> Result<Vec<SharedWithMe>> {
-        Ok(self.all_shared_with(actor).await?.into_iter().filter(|shared| shared.file.is_none()).collect())
+    /// Returns the users who may share something with the actor, in the order of their ids. It does not read their trees.
+    pub async fn sharers(&self, actor: &Actor) -> Result<Vec<Principal>> {
+        let users: BTreeSet<UserId> = self.rows(actor).await?.into_iter().map(|row| row.by).collect();
+        let mut found = Vec::new();
+        for users in Vec::from_iter(users).chunks(LOOKUPS_MAX) {
+            let principals = try_join_all(users.iter().map(|user| self.accounts.principal(*user))).await?;
+            found.extend(principals.into_iter().flatten());
+        }
+        Ok(found)
     }
 
-    /// Returns single files, too.
-    pub async fn all_shared_with(&self, actor: &Actor) -> Result<Vec<SharedWithMe>> {
+    async fn rows(&self, actor: &Actor) -> Result<Vec<Shared>> {
         let me = actor.principal.owner_key();
-        let rows = self.metadata.read_owner(me, move |view| shared_folder::shared(view, me)).await?;
+        Ok(self.metadata.read_owner(me, move |view| shared_folder::shared(view, me)).await?)
+    }
+
+    /// Returns the folders and files that the actor is a member of: those of one owner, or of all.
+    pub async fn shared_with(&self, actor: &Actor, by: Option<UserId>) -> Result<Vec<SharedWithMe>> {
+        let mut rows = self.rows(actor).await?;
+        rows.retain(|row| by.is_none_or(|by| by == row.by));
         let mut found = Vec::new();
         for rows in rows.chunks(LOOKUPS_MAX) {
             found.extend(try_join_all(rows.iter().map(|row| self.look(actor, *row))).await?.into_iter().flatten());
@@ -136,10 +149,9 @@ impl ShareService {
             return Ok(None);
         };
         match self.drive.membership(&as_member).await? {
-            Membership::Stands { name, member, file } => {
+            Membership::Stands { name, member, top } => {
                 let owner = as_member.principal.name.clone();
-                let file = file.map(|file| Box::new((as_member, *file)));
-                Ok(Some(SharedWithMe { root, name, owner, member, file }))
+                Ok(Some(SharedWithMe { root, name, owner, member, actor: as_member, top: *top }))
             }
             Membership::Away => Ok(None),
             Membership::Gone => {

@@ -9,17 +9,20 @@ use axum::response::{IntoResponse, Response};
 use futures::{StreamExt, stream};
 use http::header::CONTENT_TYPE;
 use http::{HeaderName, StatusCode, Uri};
-use onggi_cluster::id::EntryId;
 use onggi_cluster::metadata::limits::DAV_LOCKS;
 use onggi_cluster::metadata::tree::TreePath;
 use onggi_cluster::metadata::tree::dav::DavLock;
 
 use crate::files::compat::webdav::document::Node;
-use crate::files::compat::webdav::{Asked, Place, XML, precondition_failed, properties, upload};
+use crate::files::compat::webdav::mounts::Home;
+use crate::files::compat::webdav::{
+    ATTEMPTS_MAX, Asked, Place, XML, overloaded, precondition_failed, properties, upload,
+};
 use crate::files::error::{DriveError, Result};
 use crate::files::operations::download::insert;
 use crate::files::request;
 use crate::observability::recent::unix_ms;
+use crate::services::drive::dav::{Locks, lock_path, lock_path_below};
 use crate::services::drive::name;
 use crate::services::drive::new_file::FileClaims;
 
@@ -54,15 +57,9 @@ fn token_text(lock: &DavLock) -> String {
     format!("opaquelocktoken:{}", parts.join("-"))
 }
 
-/// Returns a path as locks have it: folded, with a slash before each name.
-fn key_of(path: &TreePath) -> String {
-    path.iter().fold(String::new(), |key, name| format!("{key}/{}", name.key))
-}
-
 /// Returns how many names `inner` is below `outer`, if it is.
 fn below(outer: &str, inner: &str) -> Option<usize> {
-    let rest = inner.strip_prefix(outer).filter(|rest| rest.is_empty() || rest.starts_with('/'))?;
-    Some(rest.bytes().filter(|byte| *byte == b'/').count())
+    Some(lock_path_below(outer, inner)?.bytes().filter(|byte| *byte == b'/').count())
 }
 
 fn covers(lock: &DavLock, path: &str) -> bool {
@@ -74,7 +71,7 @@ fn locked() -> DriveError {
 }
 
 /// Returns the locks of a path, as people write it, as XML.
-pub fn discovery(locks: &[DavLock], base: &str, path: &str) -> String {
+pub fn discovery(locks: &[DavLock], base: &str, home: &Home, path: &str) -> String {
     if locks.is_empty() {
         return String::new();
     }
@@ -91,7 +88,7 @@ pub fn discovery(locks: &[DavLock], base: &str, path: &str) -> String {
             lock.owner,
             lock.expires_ms.saturating_sub(now_ms).div_ceil(1000),
             token_text(lock),
-            properties::encoded(&names[..lock.path.split('/').count()].join("/")),
+            properties::encoded(&home.shown(&names[..lock.path.split('/').count()].join("/"))),
         )
     };
     locks.iter().filter(|lock| covers(lock, &key)).map(described).collect()
@@ -153,25 +150,30 @@ impl Asked<'_> {
     }
 
     pub(super) async fn locks(&self) -> Result<Vec<DavLock>> {
-        let (mut locks, now_ms) = (self.drive.dav(&self.actor, EntryId::ROOT).await?.locks, unix_ms(SystemTime::now()));
-        locks.retain(|lock| lock.expires_ms > now_ms);
-        Ok(locks)
+        Ok(self.drive.locks(&self.actor).await?.seen)
     }
 
     /// Checks the header If, which is about `subject` unless it says otherwise, and that the request has the locks that
     /// it needs.
     pub(super) async fn check_locks(&self, subject: &TreePath, touched: &[(&TreePath, Touch)]) -> Result<()> {
-        let (lists, locks) = (self.lists()?, self.locks().await?);
+        self.check_if(subject).await?;
+        self.check_held(touched).await
+    }
+
+    pub(super) async fn check_if(&self, subject: &TreePath) -> Result<()> {
+        let lists = self.lists()?;
         let mut holds = lists.is_empty();
         for list in &lists {
-            holds = holds || self.holds(list, subject, &locks).await?;
+            holds = holds || self.holds(list, subject).await?;
         }
-        if !holds {
-            return Err(precondition_failed("the conditions of the header If do not hold"));
-        }
+        if holds { Ok(()) } else { Err(precondition_failed("the conditions of the header If do not hold")) }
+    }
+
+    pub(super) async fn check_held(&self, touched: &[(&TreePath, Touch)]) -> Result<()> {
+        let locks = self.locks().await?;
         let own = self.own(&locks);
         for (path, touch) in touched {
-            let path = key_of(path);
+            let path = lock_path(path);
             let is_near = |lock: &DavLock| below(&path, &lock.path).is_some() || below(&lock.path, &path) == Some(1);
             let in_the_way =
                 locks.iter().filter(|lock| covers(lock, &path) || *touch == Touch::Replace && is_near(lock));
@@ -186,17 +188,15 @@ impl Asked<'_> {
         Ok(())
     }
 
-    async fn holds(&self, list: &List<'_>, subject: &TreePath, locks: &[DavLock]) -> Result<bool> {
-        let path = match list.address {
-            None => subject.clone(),
-            Some(address) => {
-                match address.parse::<Uri>().map(|uri| Place::parse(uri.path(), &self.actor.principal.name)) {
-                    Ok(Ok(Place::Entry { path, .. })) => path,
-                    _ => return Ok(false),
-                }
-            }
+    async fn holds(&self, list: &List<'_>, subject: &TreePath) -> Result<bool> {
+        let parse = |uri: Uri| Place::parse(uri.path(), &self.mounts.user.principal.name);
+        let place = match list.address.map(|address| address.parse().map(parse)) {
+            None => Some((self.clone(), subject.clone())),
+            Some(Ok(Ok(Place::Entry { path, .. }))) => self.at(path).await?,
+            Some(_) => None,
         };
-        let (entry, text) = (self.entry(&path).await?, key_of(&path));
+        let Some((there, path)) = place else { return Ok(false) };
+        let (entry, locks, text) = (there.entry(&path).await?, there.locks().await?, lock_path(&path));
         // A new entry changes its folder, so the lock of that counts for it.
         let is_here = |lock: &DavLock| covers(lock, &text) || below(&lock.path, &text) == Some(1);
         let is_true = |condition: &str| match condition.split_at(1) {
@@ -207,22 +207,26 @@ impl Asked<'_> {
     }
 
     /// Returns the locks as they are afterwards. Those that have expired are dropped.
-    async fn change_locks(&self, change: impl Fn(&mut Vec<DavLock>) -> Result<()>) -> Result<Vec<DavLock>> {
-        let changed = self.change_dav(EntryId::ROOT, |record| {
-            let now_ms = unix_ms(SystemTime::now());
-            record.locks.retain(|lock| lock.expires_ms > now_ms);
-            change(&mut record.locks)
-        });
-        Ok(changed.await?.locks)
+    async fn change_locks(&self, change: impl Fn(&mut Locks) -> Result<()>) -> Result<Vec<DavLock>> {
+        for _ in 0..ATTEMPTS_MAX {
+            let mut locks = self.drive.locks(&self.actor).await?;
+            let before = locks.seen.clone();
+            change(&mut locks)?;
+            let after = locks.seen.clone();
+            if after == before || self.drive.set_locks(&self.actor, locks).await? {
+                return Ok(after);
+            }
+        }
+        Err(overloaded())
     }
 
     /// Ends the locks of a path that has been deleted or moved away, and those below it.
     pub(super) async fn end_locks(&self, path: &TreePath) -> Result<()> {
         // Without a token, the request would not have been allowed where there is a lock.
         if self.head.headers.contains_key("if") {
-            let path = key_of(path);
-            let end = |locks: &mut Vec<DavLock>| {
-                locks.retain(|lock| below(&path, &lock.path).is_none());
+            let path = lock_path(path);
+            let end = |locks: &mut Locks| {
+                locks.seen.retain(|lock| below(&path, &lock.path).is_none());
                 Ok(())
             };
             self.change_locks(end).await?;
@@ -232,18 +236,18 @@ impl Asked<'_> {
 }
 
 pub async fn lock(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> Result<Response> {
-    let (document, text, key) = (request::document(body).await?, name::path_text(&path), key_of(&path));
+    let (document, text, key) = (request::document(body).await?, name::path_text(&path), lock_path(&path));
     let wanted = asked.header("timeout").and_then(|all| all.split(',').next()?.strip_prefix("Second-")?.parse().ok());
     let expires_ms = unix_ms(SystemTime::now()) + wanted.unwrap_or(SECONDS_MAX).clamp(1, SECONDS_MAX) * 1000;
     if document.trim_ascii().is_empty() {
-        let renew = |locks: &mut Vec<DavLock>| {
-            let own = asked.own(locks);
-            let own = locks.iter_mut().find(|lock| covers(lock, &key) && own.contains(lock));
+        let renew = |locks: &mut Locks| {
+            let own = asked.own(&locks.seen);
+            let own = locks.seen.iter_mut().find(|lock| covers(lock, &key) && own.contains(lock));
             own.ok_or_else(|| precondition_failed("there is no such lock here"))?.expires_ms = expires_ms;
             Ok(())
         };
         let own = asked.own(&asked.change_locks(renew).await?);
-        return Ok(granted(StatusCode::OK, &own, base, &text));
+        return Ok(granted(StatusCode::OK, &discovery(&own, base, &asked.home(), &text)));
     }
     let info = Node::parse(&document, "lockinfo")?;
     let new = DavLock {
@@ -261,30 +265,30 @@ pub async fn lock(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> 
         let made = asked.drive.put_file(&asked.actor, target, FileClaims::default(), stream::empty().boxed()).await;
         upload::stored(asked, made, true)?;
     }
-    let add = |locks: &mut Vec<DavLock>| {
+    let add = |locks: &mut Locks| {
         let is_in_the_way = |lock: &DavLock| covers(lock, &new.path) || covers(&new, &lock.path);
-        if locks.iter().any(|lock| is_in_the_way(lock) && !(lock.is_shared && new.is_shared)) {
+        if locks.seen.iter().any(|lock| is_in_the_way(lock) && !(lock.is_shared && new.is_shared)) {
             return Err(locked());
         }
-        if locks.len() >= DAV_LOCKS {
+        if locks.is_full() {
             return Err(DriveError::new(
                 StatusCode::INSUFFICIENT_STORAGE,
                 "too_many",
-                format!("a drive can have {DAV_LOCKS} locks"),
+                format!("a drive can have {DAV_LOCKS} locks, and its members half of them"),
             ));
         }
-        locks.push(new.clone());
+        locks.seen.push(new.clone());
         Ok(())
     };
     asked.change_locks(add).await?;
     let token = format!("<{}>", token_text(&new));
-    let mut response = granted(if is_missing { StatusCode::CREATED } else { StatusCode::OK }, &[new], base, &text);
+    let status = if is_missing { StatusCode::CREATED } else { StatusCode::OK };
+    let mut response = granted(status, &discovery(&[new], base, &asked.home(), &text));
     insert(response.headers_mut(), HeaderName::from_static("lock-token"), token);
     Ok(response)
 }
 
-fn granted(status: StatusCode, locks: &[DavLock], base: &str, path: &str) -> Response {
-    let locks = discovery(locks, base, path);
+fn granted(status: StatusCode, locks: &str) -> Response {
     let document = format!(
         r#"<?xml version="1.0" encoding="UTF-8"?><d:prop xmlns:d="DAV:"><d:lockdiscovery>{locks}</d:lockdiscovery></d:prop>"#
     );
@@ -293,10 +297,10 @@ fn granted(status: StatusCode, locks: &[DavLock], base: &str, path: &str) -> Res
 
 pub async fn unlock(asked: &Asked<'_>, path: TreePath) -> Result<Response> {
     let token = asked.header("lock-token").ok_or_else(|| DriveError::invalid("the header Lock-Token is missing"))?;
-    let (token, path) = (token.trim_matches(['<', '>']), key_of(&path));
-    let end = |locks: &mut Vec<DavLock>| {
-        let at = locks.iter().position(|lock| covers(lock, &path) && token_text(lock) == token);
-        locks.remove(at.ok_or_else(|| DriveError::conflict("conflict", "there is no such lock here"))?);
+    let (token, path) = (token.trim_matches(['<', '>']), lock_path(&path));
+    let end = |locks: &mut Locks| {
+        let at = locks.seen.iter().position(|lock| covers(lock, &path) && token_text(lock) == token);
+        locks.seen.remove(at.ok_or_else(|| DriveError::conflict("conflict", "there is no such lock here"))?);
         Ok(())
     };
     asked.change_locks(end).await?;

@@ -15,8 +15,9 @@ use onggi_cluster::metadata::tree::{EntryKind, RevisionRecord, TreePath};
 
 use crate::files::compat::webdav::document::{DAV, Node};
 use crate::files::compat::webdav::locks::{self, Touch};
+use crate::files::compat::webdav::mounts::{Home, Index};
 use crate::files::compat::webdav::shares::{BY_LINK, WITH_USER};
-use crate::files::compat::webdav::{Asked, XML};
+use crate::files::compat::webdav::{ATTEMPTS_MAX, Asked, XML, overloaded};
 use crate::files::error::{DriveError, Result};
 use crate::files::html::escaped;
 use crate::files::{file_metadata, request, text_form};
@@ -63,8 +64,10 @@ struct Answer {
     /// `None`: the usual ones that the entry has.
     names: Option<Vec<Name>>,
     has_values: bool,
-    /// What is left of the quota.
-    room: Option<u64>,
+    /// What is left of the quota, as the client is told.
+    room: Option<String>,
+    /// Of all that others share. Sync clients show the size of the root as what they are about to download.
+    shared_bytes: u64,
     locks: Vec<DavLock>,
     with_links: HashSet<EntryId>,
     with_members: HashSet<EntryId>,
@@ -97,11 +100,6 @@ pub fn is_among(entry: &Entry, tags: &str) -> bool {
     tags.split(',').any(|tag| tag.trim().trim_matches('"') == etag(entry).trim_matches('"'))
 }
 
-/// Stays through moves, so that clients move their copy too.
-pub fn id(user: UserId, entry: &Entry) -> String {
-    format!("{:08}og{:x}", entry.record.id.0, user.0)
-}
-
 pub fn modified_ms(entry: &Entry) -> u64 {
     head(entry).map_or(entry.record.created_ms, |head| head.client_modified_ms.unwrap_or(head.modified_ms))
 }
@@ -123,51 +121,57 @@ pub async fn wanted(body: Body) -> Result<(Option<Vec<Name>>, bool)> {
     Ok((names.map(|prop| distinct_names(prop.children.iter())).transpose()?, has_values))
 }
 
+/// Only these clients know `UNLIMITED`. GNOME would show it as 18 exabytes.
+fn is_of_nextcloud(asked: &Asked<'_>) -> bool {
+    let agent = asked.header("user-agent").unwrap_or("").to_ascii_lowercase();
+    ["mirall", "nextcloud", "owncloud"].iter().any(|name| agent.contains(name))
+}
+
+fn is_deep(asked: &Asked<'_>) -> Result<bool> {
+    match asked.header("depth") {
+        Some("0") => Ok(false),
+        Some("1") => Ok(true),
+        _ => Err(DriveError::new(StatusCode::FORBIDDEN, FINITE_DEPTH, "Depth must be 0 or 1")),
+    }
+}
+
 pub async fn find(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> Result<Response> {
-    let (names, has_values) = wanted(body).await?;
-    let wants = |is_it: &dyn Fn(&Name) -> bool| names.as_ref().is_none_or(|names| names.iter().any(is_it));
-    let wants_stored = wants(&|name| !is_computed(name));
-    let wants_locks = wants(&|(_, name)| name == "lockdiscovery");
-    let entry = asked.existing(&path).await?;
-    let is_deep = match asked.header("depth") {
-        _ if !entry.record.is_folder() => false,
-        Some("0") => false,
-        Some("1") => true,
-        _ => return Err(DriveError::new(StatusCode::FORBIDDEN, FINITE_DEPTH, "Depth must be 0 or 1")),
-    };
-    let principal = &asked.actor.principal;
-    let room = match principal.quota_bytes {
-        Some(quota) if names.iter().flatten().any(|(_, name)| name == "quota-available-bytes") => {
-            Some(quota.saturating_sub(asked.drive.usage(&asked.actor).await?.total))
-        }
-        _ => None,
-    };
-    let locks = if wants_locks { asked.locks().await? } else { Vec::new() };
-    let (with_links, members) = match names.iter().flatten().any(|(_, name)| name == "share-types") {
-        true => (asked.drive.entries_with_links(&asked.actor).await?, asked.drive.all_members(&asked.actor).await?),
-        false => Default::default(),
-    };
-    let with_members = members.into_iter().map(|(entry, _)| entry).collect();
+    let (mut answer, mut entry) = (Answer::new(asked, base, body).await?, asked.existing(&path).await?);
+    let (is_deep, home) = (entry.record.is_folder() && is_deep(asked)?, asked.home());
+    let wants_stored = answer.names.as_ref().is_none_or(|names| names.iter().any(|name| !is_computed(name, &home)));
     let stored =
         if wants_stored { asked.drive.dav(&asked.actor, entry.record.id).await? } else { DavRecord::default() };
-    let (base, user, user_name) = (base.to_owned(), principal.user, principal.name.clone());
-    let answer = Answer { base, user, user_name, names, has_values, room, locks, with_links, with_members };
+    let index = if path.is_empty() && asked.mount.is_none() { asked.mounts.index().await? } else { None };
+    answer.shared_bytes = index.as_ref().map_or(0, |index| index.entry.record.totals().bytes);
     if !is_deep {
-        return Ok(multistatus(format!("{BEGIN}{}{END}", answer.of(&entry, &stored)).into()));
+        index.iter().for_each(|index| index.add_to(&mut entry));
+        return Ok(multistatus(format!("{BEGIN}{}{END}", answer.of(&entry, &home, &stored)).into()));
     }
-    let (folder, pages) = asked.drive.children(&asked.actor, entry.record.id, wants_stored).await?;
-    let first = format!("{BEGIN}{}", answer.of(&folder, &stored));
+    let (mut folder, pages) = asked.drive.children(&asked.actor, entry.record.id, wants_stored).await?;
+    index.iter().for_each(|index| index.add_to(&mut folder));
+    let index = index.map(|index| answer.of(&index.entry, &Home::Index, &DavRecord::default())).unwrap_or_default();
+    let first = format!("{BEGIN}{}{index}", answer.of(&folder, &home, &stored));
     // A few entries at a time: with many locks, the text of one is long.
     let entries = pages.map_ok(|page| stream::iter(page).map(Ok)).try_flatten().try_chunks(ENTRIES_AT_ONCE);
     let pages = entries.map_err(|failed: TryChunksError<_, Error>| failed.1);
-    let pages =
-        pages.map_ok(move |page| page.iter().map(|(entry, stored)| answer.of(entry, stored)).collect::<String>());
+    let pages = pages
+        .map_ok(move |page| page.iter().map(|(entry, stored)| answer.of(entry, &home, stored)).collect::<String>());
     Ok(multistatus(Body::from_stream(stream::iter([Ok(first)]).chain(pages).chain(stream::iter([Ok(END.into())])))))
 }
 
-/// A favourite is stored, and is the star of the web page.
-fn is_computed((space, name): &Name) -> bool {
-    COMPUTED.contains(&space.as_str()) && (space.as_str(), name.as_str()) != STAR
+/// The shares in it are listed without their locks and stored properties, which are in the trees of others.
+pub async fn find_in_index(asked: &Asked<'_>, base: &str, index: &Index, body: Body) -> Result<Response> {
+    let answer = Answer { locks: Vec::new(), ..Answer::new(asked, base, body).await? };
+    let members = if is_deep(asked)? { index.members.clone() } else { Vec::new() };
+    let rows = [(index.entry.clone(), Home::Index)].into_iter().chain(members);
+    let rows = rows.map(move |(entry, home)| answer.of(&entry, &home, &DavRecord::default()));
+    let document = [BEGIN.to_owned()].into_iter().chain(rows).chain([END.to_owned()]);
+    Ok(multistatus(Body::from_stream(stream::iter(document.map(Ok::<_, Error>)))))
+}
+
+/// A favourite is stored, and is the star of the web page. It is the owner's: members neither see nor set it.
+fn is_computed((space, name): &Name, home: &Home) -> bool {
+    COMPUTED.contains(&space.as_str()) && ((space.as_str(), name.as_str()) != STAR || !matches!(home, Home::Own))
 }
 
 fn name_of(node: &Node) -> Name {
@@ -193,7 +197,8 @@ pub async fn patch(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) ->
         changes.extend(step.child("prop").iter().flat_map(|prop| &prop.children).map(|node| (node, step.is("set"))));
     }
     let names = distinct_names(changes.iter().map(|(node, _)| *node))?;
-    let is_refused = names.iter().any(is_computed);
+    let home = asked.home();
+    let is_refused = names.iter().any(|name| is_computed(name, &home));
     let apply = |record: &mut DavRecord| {
         for (node, is_set) in &changes {
             let (namespace, name) = name_of(node);
@@ -208,23 +213,36 @@ pub async fn patch(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) ->
         }
     };
     if !is_refused {
-        asked.change_dav(entry.record.id, apply).await?;
+        change_stored(asked, entry.record.id, apply).await?;
     }
-    let status = |name: &Name| match (is_computed(name), is_refused) {
+    let status = |name: &Name| match (is_computed(name, &home), is_refused) {
         (true, _) => "403 Forbidden",
         (false, true) => "424 Failed Dependency",
         (false, false) => "200 OK",
     };
     let propstats: String = names.iter().map(|name| propstat(&element(name, ""), status(name))).collect();
-    Ok(multistatus(format!("{BEGIN}{}{END}", response(&href(base, &entry), &propstats)).into()))
+    Ok(multistatus(format!("{BEGIN}{}{END}", response(&href(base, &home, &entry), &propstats)).into()))
+}
+
+async fn change_stored(asked: &Asked<'_>, entry: EntryId, change: impl Fn(&mut DavRecord) -> Result<()>) -> Result<()> {
+    for _ in 0..ATTEMPTS_MAX {
+        let before = asked.drive.dav(&asked.actor, entry).await?;
+        let mut record = before.clone();
+        change(&mut record)?;
+        if record == before || asked.drive.set_dav(&asked.actor, entry, record).await? {
+            return Ok(());
+        }
+    }
+    Err(overloaded())
 }
 
 pub fn multistatus(body: Body) -> Response {
     (StatusCode::MULTI_STATUS, [(CONTENT_TYPE, XML)], body).into_response()
 }
 
-fn href(base: &str, entry: &Entry) -> String {
-    format!("{base}{}{}", encoded(entry.path.trim_end_matches('/')), if entry.record.is_folder() { "/" } else { "" })
+fn href(base: &str, home: &Home, entry: &Entry) -> String {
+    let path = home.shown(&entry.path);
+    format!("{base}{}{}", encoded(path.trim_end_matches('/')), if entry.record.is_folder() { "/" } else { "" })
 }
 
 pub fn response(href: &str, propstats: &str) -> String {
@@ -254,10 +272,29 @@ pub fn element((space, name): &Name, content: &str) -> String {
 }
 
 impl Answer {
-    fn of(&self, entry: &Entry, stored: &DavRecord) -> String {
+    async fn new(asked: &Asked<'_>, base: &str, body: Body) -> Result<Self> {
+        let ((names, has_values), user) = (wanted(body).await?, asked.mounts.user);
+        let is_named = |wanted: &str| names.iter().flatten().any(|(_, name)| name == wanted);
+        let room = match user.principal.quota_bytes {
+            Some(quota) if is_named("quota-available-bytes") => {
+                Some(quota.saturating_sub(asked.drive.usage(user).await?.total).to_string())
+            }
+            _ => is_of_nextcloud(asked).then(|| UNLIMITED.to_string()),
+        };
+        let locks = if names.is_none() || is_named("lockdiscovery") { asked.locks().await? } else { Vec::new() };
+        let (with_links, members) = match is_named("share-types") && asked.mount.is_none() {
+            true => (asked.drive.entries_with_links(user).await?, asked.drive.all_members(user).await?),
+            false => Default::default(),
+        };
+        let with_members = members.into_iter().map(|(entry, _)| entry).collect();
+        let (base, user, user_name) = (base.to_owned(), user.principal.user, user.principal.name.clone());
+        Ok(Self { base, user, user_name, names, has_values, room, shared_bytes: 0, locks, with_links, with_members })
+    }
+
+    fn of(&self, entry: &Entry, home: &Home, stored: &DavRecord) -> String {
         let stored =
             stored.properties.iter().map(|one| ((one.namespace.clone(), one.name.clone()), one.content.clone()));
-        let stored: Vec<(Name, String)> = stored.collect();
+        let stored: Vec<(Name, String)> = stored.filter(|(name, _)| !is_computed(name, home)).collect();
         let usual = || {
             let computed = USUAL.into_iter().map(|name| (DAV.to_owned(), name.to_owned()));
             computed.chain(stored.iter().map(|(name, _)| name.clone())).collect()
@@ -265,25 +302,27 @@ impl Answer {
         let stored_value = |name: &Name| stored.iter().find(|(of, _)| of == name).map(|(_, content)| content.clone());
         let (mut found, mut missing) = (String::new(), String::new());
         for name in self.names.clone().unwrap_or_else(usual) {
-            match stored_value(&name).or_else(|| self.value(entry, &name)) {
+            match stored_value(&name).or_else(|| self.value(entry, home, &name)) {
                 Some(value) => found += &element(&name, if self.has_values { &value } else { "" }),
                 None if self.names.is_some() => missing += &element(&name, ""),
                 None => {}
             }
         }
-        response(&href(&self.base, entry), &propstats(&found, &missing))
+        response(&href(&self.base, home, entry), &propstats(&found, &missing))
     }
 
     /// Returns it as XML.
-    fn value(&self, entry: &Entry, (space, name): &Name) -> Option<String> {
-        let (head, own_name) = (head(entry), entry.path.rsplit('/').next().unwrap_or(""));
+    fn value(&self, entry: &Entry, home: &Home, (space, name): &Name) -> Option<String> {
+        let (path, is_own) = (home.shown(&entry.path), matches!(home, Home::Own));
+        let (head, own_name) = (head(entry), path.rsplit('/').next().unwrap_or(""));
         let bytes = head.map_or_else(|| entry.record.totals().bytes, |head| head.bytes);
         Some(match (space.as_str(), name.as_str(), head) {
             (DAV, "resourcetype", None) => "<d:collection/>".into(),
             (OWNCLOUD, "share-types", _) => [(WITH_USER, &self.with_members), (BY_LINK, &self.with_links)]
                 .into_iter()
-                .filter(|(_, shared)| shared.contains(&entry.record.id))
+                .filter(|(_, shared)| is_own && shared.contains(&entry.record.id))
                 .fold(String::new(), |xml, (kind, _)| format!("{xml}<oc:share-type>{kind}</oc:share-type>")),
+            (OWNCLOUD, "size", None) if path == "/" => (bytes + self.shared_bytes).to_string(),
             (DAV, "resourcetype", Some(_)) => String::new(),
             (DAV, "displayname", _) => name_text(own_name),
             (DAV, "getcontentlength", Some(_)) | (DAV, "quota-used-bytes", None) | (OWNCLOUD, "size", _) => {
@@ -293,19 +332,23 @@ impl Answer {
             (DAV, "getcontenttype", Some(head)) => {
                 escaped(file_metadata::media_type(head.headers.content_type.as_deref(), own_name))
             }
+            (DAV, "supportedlock" | "lockdiscovery", _) if matches!(home, Home::Index) => String::new(),
             (DAV, "supportedlock", _) => locks::SUPPORTED.into(),
-            (DAV, "lockdiscovery", _) => locks::discovery(&self.locks, &self.base, &entry.path),
+            (DAV, "lockdiscovery", _) => locks::discovery(&self.locks, &self.base, home, &entry.path),
             (DAV, "getetag", _) => etag(entry),
             (DAV, "getlastmodified", _) => http_date(modified_ms(entry)),
             (DAV, "creationdate", _) => text_form::time_in_seconds(entry.record.created_ms),
-            (DAV, "quota-available-bytes", None) => self.room.map_or(UNLIMITED.to_string(), |room| room.to_string()),
-            (OWNCLOUD, "id", _) => id(self.user, entry),
-            (OWNCLOUD, "fileid", _) => entry.record.id.0.to_string(),
-            // Share, read, delete, rename, move; and write, or make files and folders inside.
-            (OWNCLOUD, "permissions", Some(_)) => "RGDNVW".into(),
-            (OWNCLOUD, "permissions", None) => "RGDNVCK".into(),
+            // The quota of an owner is not told to members.
+            (DAV, "quota-available-bytes", None) if is_own => self.room.clone()?,
+            (OWNCLOUD, "id", _) => home.id(self.user, entry),
+            (OWNCLOUD, "fileid", _) => home.file_id(entry).to_string(),
+            (OWNCLOUD, "permissions", _) => home.permissions(entry),
+            (NEXTCLOUD, "mount-type", _) if matches!(home, Home::Shared(_)) => "shared".into(),
             (OWNCLOUD, "checksums", _) => format!("<oc:checksum>{}</oc:checksum>", checksum(entry)?),
-            (OWNCLOUD, "owner-id" | "owner-display-name", _) => escaped(&self.user_name),
+            (OWNCLOUD, "owner-id" | "owner-display-name", _) => escaped(match home {
+                Home::Shared(mount) => &mount.shared.owner,
+                Home::Own | Home::Index => &self.user_name,
+            }),
             _ => return None,
         })
     }

@@ -18,6 +18,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use crate::files::accounts::private;
+use crate::files::compat::webdav::mounts::{Mounts, Spot};
 use crate::files::compat::webdav::{XML, actor, failure, forbidden, not_allowed, not_implemented};
 use crate::files::error::{DriveError, Result};
 use crate::files::operations::links::url;
@@ -153,6 +154,15 @@ impl Call<'_> {
         Ok(path.transpose()?.map(At::Path))
     }
 
+    fn mounts(&self) -> Mounts<'_> {
+        Mounts { api: self.api, user: &self.actor }
+    }
+
+    async fn is_in_own_drive(&self) -> Result<bool> {
+        let Some(At::Path(path)) = self.at()? else { return Ok(true) };
+        Ok(matches!(self.mounts().resolve(&path).await?, Spot::Own))
+    }
+
     async fn find(&self, number: &str) -> Result<Shared> {
         let gone = || DriveError::not_found("there is no such share");
         let number: u32 = number.parse().map_err(|_| gone())?;
@@ -166,8 +176,10 @@ impl Call<'_> {
     }
 
     async fn list(&self) -> Result<Value> {
-        // Folders of others are not part of the drive that WebDAV shows.
         if self.is_set("shared_with_me") {
+            return self.list_received().await;
+        }
+        if !self.is_in_own_drive().await? {
             return Ok(json!([]));
         }
         let (of, folder) = match self.at()? {
@@ -198,6 +210,9 @@ impl Call<'_> {
 
     async fn create(&self) -> Result<Value> {
         let at = self.at()?.ok_or_else(|| DriveError::invalid("`path` is missing"))?;
+        if !self.is_in_own_drive().await? {
+            return Err(forbidden("only its owner can share this"));
+        }
         match self.field("shareType").and_then(|kind| kind.parse().ok()) {
             Some(BY_LINK) => {}
             Some(WITH_USER) => return self.add_member(at).await,

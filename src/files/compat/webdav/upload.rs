@@ -1,15 +1,20 @@
 //! PUT, and what it shares with the last request of an upload in chunks: conditions, the file's time, its checksum.
 //! Invariant: a condition is checked again when the file is committed.
 
+use std::time::Duration;
+
 use axum::body::Body;
 use axum::response::Response;
 use futures::{StreamExt, stream};
-use http::HeaderValue;
+use http::header::EXPECT;
+use http::{HeaderMap, HeaderValue};
 use onggi_cluster::metadata::object::command::WriteCondition;
 use onggi_cluster::metadata::outcome::{EntryChanged, Refusal};
 use onggi_cluster::metadata::tree::command::WriteMode;
 use onggi_cluster::metadata::tree::{EntryKind, TreePath};
 use sha1::{Digest, Sha1};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout_at};
 
 use crate::files::compat::webdav::locks::Touch;
 use crate::files::compat::webdav::{Asked, entries, not_allowed, precondition_failed};
@@ -23,6 +28,25 @@ use crate::services::{self, Error};
 
 /// The end of the year 9999.
 const SECONDS_MAX: u64 = 253_402_300_799;
+/// Anybody can send an upload without a password, so only a few are read at once, up to a size, and while they are fast.
+static HEARD_OUT: Semaphore = Semaphore::const_new(4);
+const HEARD_OUT_BYTES_MAX: u64 = 16 << 30;
+const HEARD_OUT_BYTES_PER_SECOND_MIN: u64 = 128 << 10;
+const HEARD_OUT_PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// Reads and drops an upload that has no password. KDE sends a whole file before it looks at the answer that asks for one,
+/// and gives up if the connection closes before that.
+pub async fn hear_out(headers: &HeaderMap, body: Body) {
+    let is_sent = request::content_length(headers).is_some_and(|bytes| bytes <= HEARD_OUT_BYTES_MAX);
+    let Some(_permit) = HEARD_OUT.try_acquire().ok().filter(|_| is_sent && !headers.contains_key(EXPECT)) else {
+        return;
+    };
+    let (mut pieces, mut end) = (request::pieces(body), Instant::now() + HEARD_OUT_PAUSE_MAX);
+    while let Ok(Some(Ok(piece))) = timeout_at(end, pieces.next()).await {
+        let earned = Duration::from_secs_f64(piece.len() as f64 / HEARD_OUT_BYTES_PER_SECOND_MIN as f64);
+        end = (end + earned).min(Instant::now() + HEARD_OUT_PAUSE_MAX);
+    }
+}
 
 pub async fn put(asked: &Asked<'_>, path: TreePath, body: Body) -> Result<Response> {
     if ["content-range", "oc-chunked"].iter().any(|name| asked.header(name).is_some()) {

@@ -6,7 +6,6 @@ use std::collections::HashSet;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
-use onggi_cluster::id::EntryId;
 use onggi_cluster::metadata::tree::RevisionRecord;
 use onggi_cluster::metadata::tree::command::At;
 
@@ -27,8 +26,10 @@ use crate::services::drive::revisions::Revisions;
 const REVISIONS_MAX: usize = 1000;
 
 pub async fn answer(asked: &Asked<'_>, file: &str, version: Option<&str>, body: Body) -> Result<Response> {
+    let file = file.parse().map_err(|_| DriveError::not_found("there is no file with this id"))?;
+    let (mount, id) = asked.mounts.of_file_id(file).await?;
+    let asked = &asked.within(mount);
     let (drive, actor, method) = (asked.drive, &asked.actor, asked.head.method.as_str());
-    let id = file.parse().map(EntryId).map_err(|_| DriveError::not_found("there is no file with this id"))?;
     let Revisions { of, revisions, .. } = drive.revisions(actor, At::Entry(id), None, REVISIONS_MAX).await?;
     let (mut named, path) = (named(revisions).into_iter(), &of.entry.path);
     let Some(version) = version else {

@@ -2,6 +2,7 @@
 //! Owns: the numbers of such shares, and which permissions mean which role.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use http::Method;
 use onggi_cluster::id::{EntryId, UserId};
@@ -11,6 +12,7 @@ use onggi_cluster::metadata::tree::command::At;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
+use crate::files::compat::webdav::mounts::{Home, Mount, Spot};
 use crate::files::compat::webdav::shares::{CREATE, Call, DELETE, MISSING_SETTINGS, READ, UPDATE, WITH_USER};
 use crate::files::compat::webdav::{not_allowed, not_implemented};
 use crate::files::error::{DriveError, Result};
@@ -98,6 +100,31 @@ impl Call<'_> {
             }
         }
         Ok(shown)
+    }
+
+    /// Returns what others share with the user: all of it, or what is mounted at `path`.
+    pub(super) async fn list_received(&self) -> Result<Value> {
+        let mounts = match self.at()? {
+            Some(At::Path(path)) if !path.is_empty() => match self.mounts().resolve(&path).await? {
+                Spot::Shared(mount, path) if mount.is_top(&path) => vec![mount],
+                _ => Vec::new(),
+            },
+            _ => self.mounts().all().await?,
+        };
+        let user = &self.actor.principal;
+        let shown = |mount: Arc<Mount>| {
+            let (shared, home) = (&mount.shared, Home::Shared(mount.clone()));
+            let mut entry = Entry { path: mount.path.clone(), ..shared.top.clone() };
+            entry.record.id = EntryId(home.file_id(&shared.top));
+            let member = FolderMember { id: user.user, user: user.name.clone(), member: shared.member };
+            let mut share = self.shown_member(&entry, &member);
+            for field in ["uid_owner", "displayname_owner", "uid_file_owner", "displayname_file_owner"] {
+                share[field] = shared.owner.clone().into();
+            }
+            (share["can_edit"], share["can_delete"]) = (false.into(), false.into());
+            share
+        };
+        Ok(mounts.into_iter().map(shown).collect())
     }
 
     fn shown_member(&self, entry: &Entry, FolderMember { id, user, member }: &FolderMember) -> Value {

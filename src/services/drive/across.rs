@@ -1,0 +1,163 @@
+//! Copies and moves from one tree or shared folder to another. Trees share no bytes, so they are read and stored again.
+//! Owns: the order of the steps, and taking back a copy that cannot be finished.
+//! Invariant: the source of a move goes to its trash only when the copy is whole, and only if it is as it was copied.
+
+use futures::{StreamExt, TryStreamExt, stream};
+use onggi_cluster::id::EntryId;
+use onggi_cluster::metadata::outcome::{EntryChanged, Refusal};
+use onggi_cluster::metadata::tree::TreePath;
+use onggi_cluster::metadata::tree::command::{At, WriteMode};
+
+use crate::observability::access;
+use crate::services::drive::actor::Actor;
+use crate::services::drive::attributes::Attributes;
+use crate::services::drive::concatenation::of_source;
+use crate::services::drive::entries::Entry;
+use crate::services::drive::new_file::{FileClaims, FileTarget};
+use crate::services::drive::revisions::StoredFile;
+use crate::services::drive::session::Session;
+use crate::services::drive::whole_folder::Member;
+use crate::services::drive::{DriveService, name};
+use crate::services::error::{Error, Result};
+
+const FILES_AT_ONCE: usize = 8;
+
+pub struct Crossing {
+    pub from: Actor,
+    /// A file is only copied while it has this revision.
+    pub source: Entry,
+    pub to: Actor,
+    pub path: TreePath,
+    /// For a file. A folder needs a name that is free.
+    pub mode: WriteMode,
+    pub is_move: bool,
+}
+
+/// Runs to its end even if the caller is dropped, because connections that wait for long often break.
+async fn to_the_end<T: Send + 'static>(run: impl Future<Output = Result<T>> + Send + 'static) -> Result<T> {
+    tokio::spawn(access::still_noting(run)).await.map_err(|panic| {
+        onggi_cluster::Error::caused_by(onggi_cluster::ErrorKind::Internal, "copy to another drive", panic)
+    })?
+}
+
+impl DriveService {
+    /// Returns the copy. It has the current revisions, with their times and attributes.
+    pub async fn copy_across(&self, crossing: Crossing) -> Result<Entry> {
+        let service = self.clone();
+        to_the_end(async move {
+            match crossing.source.record.file() {
+                Some(file) => service.file_across(&crossing, file.head.rev).await,
+                None => service.folder_across(&crossing).await,
+            }
+        })
+        .await
+    }
+
+    /// Makes a file of a session that `from` has begun somewhere else, and ends the session.
+    pub async fn finish_across(
+        &self,
+        (from, session): (Actor, Session),
+        (to, target): (Actor, FileTarget),
+        claims: FileClaims,
+    ) -> Result<EntryChanged> {
+        let service = self.clone();
+        to_the_end(async move {
+            let content = service.stored_session(&from, &session).await?;
+            let pieces = service.content.read(&content, 0..content.bytes).await?.into_pieces();
+            let stored = service.put_file(&to, target, claims, pieces).await.map_err(of_source)?;
+            // The file is there. A session that cannot be deleted now is deleted when it expires.
+            let _: Result<()> = service.abort_session(&from, session.record.session).await;
+            Ok(stored)
+        })
+        .await
+    }
+
+    async fn file_across(&self, crossing: &Crossing, rev: u64) -> Result<Entry> {
+        let file = self.file(&crossing.from, At::Entry(crossing.source.record.id), None).await?;
+        if file.revision.rev != rev {
+            return Err(Error::Refused(Refusal::StaleRevision { head: file.revision.rev }));
+        }
+        let copy = self.store_again(&file, &crossing.to, crossing.path.clone(), crossing.mode.clone()).await?;
+        match self.leave_source(crossing, rev).await {
+            // A file that got a new revision keeps it, with the old one in its history.
+            Err(error @ Error::Refused(_)) if crossing.mode == WriteMode::Add => {
+                Err(self.take_back(&crossing.to, copy.record.id, error).await)
+            }
+            left => left.map(|()| copy),
+        }
+    }
+
+    async fn folder_across(&self, crossing: &Crossing) -> Result<Entry> {
+        let Crossing { from, source, to, path, .. } = crossing;
+        let whole = self.whole_folder(from, At::Entry(source.record.id), Vec::new()).await?;
+        let folder = whole.entry.record.folder().ok_or(Error::Refused(Refusal::NotAFolder))?;
+        self.check_room(to, Some(folder.totals.bytes)).await?;
+        let top = self.create_folder(to, path.clone(), false).await?.record.id;
+        let filled = async {
+            let members = stream::iter(0..whole.members.len()).map(Ok);
+            members
+                .try_for_each_concurrent(FILES_AT_ONCE, |at| self.member_across(crossing, &whole.members[at]))
+                .await?;
+            // If the copy was moved or replaced meanwhile, the files are not all in one place.
+            let copy = self.entry(to, At::Path(path.clone())).await?;
+            if copy.record.id == top { Ok(copy) } else { Err(Error::Refused(Refusal::ParentGone)) }
+        };
+        let copy = match filled.await {
+            Ok(copy) => copy,
+            Err(error) => return Err(self.take_back(to, top, error).await),
+        };
+        match self.leave_source(crossing, folder.subtree_seq).await {
+            Err(error @ Error::Refused(_)) => Err(self.take_back(to, top, error).await),
+            // After other errors the source may be in the trash, so the copy stays.
+            left => left.map(|()| copy),
+        }
+    }
+
+    async fn member_across(&self, crossing: &Crossing, member: &Member) -> Result<()> {
+        let path = name::tree_path(&format!("{}/{}", name::path_text(&crossing.path), member.path))?;
+        let Some(file) = member.file else {
+            return match self.create_folder(&crossing.to, path, false).await {
+                // A file in it was faster.
+                Err(Error::Refused(Refusal::EntryExists { is_folder: true, .. })) => Ok(()),
+                made => made.map(drop),
+            };
+        };
+        let file = self.file(&crossing.from, At::Entry(file.entry), None).await?;
+        self.store_again(&file, &crossing.to, path, WriteMode::Add).await.map(drop)
+    }
+
+    async fn store_again(&self, file: &StoredFile, to: &Actor, path: TreePath, mode: WriteMode) -> Result<Entry> {
+        let revision = &file.revision;
+        let target = FileTarget {
+            path,
+            revises: None,
+            mode,
+            autorename: false,
+            client_modified_ms: Some(revision.client_modified_ms.unwrap_or(revision.modified_ms)),
+            media_type: revision.headers.content_type.clone(),
+            attributes: Attributes::of(revision),
+        };
+        let claims = FileClaims { bytes: Some(revision.bytes), content_hash: revision.content_hash, md5: None };
+        let pieces = self.read_file(file, 0..revision.bytes).await?.into_pieces();
+        Ok(self.put_file(to, target, claims, pieces).await.map_err(of_source)?.into())
+    }
+
+    async fn leave_source(&self, crossing: &Crossing, state: u64) -> Result<()> {
+        if !crossing.is_move {
+            return Ok(());
+        }
+        match self.trash_entry(&crossing.from, At::Entry(crossing.source.record.id), Some(state)).await {
+            // Somebody else was faster, perhaps the same client with a second try.
+            Err(Error::Refused(Refusal::NoSuchEntry)) => Ok(()),
+            trashed => trashed.map(drop),
+        }
+    }
+
+    /// Returns `cause`.
+    async fn take_back(&self, actor: &Actor, copy: EntryId, cause: Error) -> Error {
+        if let Err(error) = self.trash_entry(actor, At::Entry(copy), None).await {
+            tracing::info!(%error, "a copy to another drive has failed, and stays as far as it came");
+        }
+        cause
+    }
+}

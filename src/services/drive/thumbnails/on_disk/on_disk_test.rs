@@ -1,0 +1,113 @@
+use std::num::NonZeroUsize;
+use std::path::Path;
+
+use futures::{StreamExt, stream};
+use onggi_cluster::membership::Membership;
+use onggi_cluster::metadata::secret_box::MasterKey;
+use onggi_cluster::metadata::tree::command::{At, WriteMode};
+use onggi_cluster::{Cluster, ClusterOptions};
+use onggi_storage_engine::env::simulated_disk::{Fuse, SimulatedDisk};
+use onggi_storage_engine::env::{Environment, SystemClock, SystemRandom};
+use onggi_storage_engine::rocks::MemoryDatabase;
+use onggi_storage_engine::{EngineOptions, StorageEngine};
+
+use super::*;
+use crate::services::drive::actor::Actor;
+use crate::services::drive::name;
+use crate::services::drive::new_file::{FileClaims, FileTarget};
+use crate::services::drive::thumbnails::{Thumbnails, Wanted};
+use crate::services::identity_service::NewUser;
+use crate::services::{KeyPair, Services};
+
+const PICTURE: Bytes = Bytes::from_static(b"a picture that no disk may show");
+
+fn on_disk(parent: &Path, bytes_max: u64, free_bytes_min: u64) -> OnDisk {
+    OnDisk::new(parent.join("thumbnails"), DiskRoom { bytes_max, free_bytes_min })
+}
+
+fn listed(on_disk: &OnDisk) -> Vec<String> {
+    let entries = fs::read_dir(&on_disk.0.path).unwrap();
+    let mut names: Vec<String> = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+    names.sort();
+    names
+}
+
+async fn drive_of_ana() -> (Cluster, DriveService, Actor) {
+    let fs = Arc::new(SimulatedDisk::new(1 << 40, Fuse::never()));
+    let environment = Environment { clock: Arc::new(SystemClock), random: Arc::new(SystemRandom), fs };
+    let options = EngineOptions::new("/drive".into());
+    let engine = StorageEngine::open_simulated(options, environment.clone(), MemoryDatabase::default()).await.unwrap();
+    let cluster = Cluster::start(ClusterOptions { groups: 1, ..ClusterOptions::default() }, engine).await.unwrap();
+    let membership = Membership::new([1; 16], MasterKey([7; 32]), cluster.metadata(), environment);
+    let services = Services::new(cluster.metadata(), cluster.data(), &[7; 32], membership, Default::default());
+    services.identity.initialize("test", &KeyPair::generate()).await.unwrap();
+    let ana = services.identity.create_user(NewUser { name: "ana".into(), admin: false, quota_bytes: None }).await;
+    let ana = services.accounts.principal(ana.unwrap()).await.unwrap().unwrap();
+    (cluster, services.drive, Actor::new(ana, String::new()))
+}
+
+async fn upload(drive: &DriveService, actor: &Actor, path: &str, body: &'static str) -> StoredFile {
+    let target = FileTarget {
+        path: name::tree_path(path).unwrap(),
+        revises: None,
+        mode: WriteMode::Overwrite,
+        autorename: false,
+        client_modified_ms: None,
+        media_type: None,
+        attributes: Default::default(),
+    };
+    let stored = drive.put_file(actor, target, FileClaims::default(), stream::iter([Ok(body.into())]).boxed()).await;
+    drive.file(actor, At::Entry(stored.unwrap().entry.id), None).await.unwrap()
+}
+
+#[tokio::test]
+async fn they_are_encrypted_and_last_as_long_as_their_revisions() {
+    let (parent, (cluster, drive, ana)) = (tempfile::tempdir().unwrap(), drive_of_ana().await);
+    let before = on_disk(parent.path(), 1 << 20, 0);
+    let mut files = Vec::new();
+    for (path, body) in [("/a", "old"), ("/a", "removed"), ("/a", "new"), ("/trashed", "t"), ("/purged", "p")] {
+        let file = upload(&drive, &ana, path, body).await;
+        before.put(&drive, &file, Source::Picture, 480, &PICTURE).await;
+        files.push(file);
+    }
+    let path_of = |file| before.0.path.join(names(file, Source::Picture, 480).0);
+    assert!(!fs::read(path_of(&files[0])).unwrap().windows(8).any(|part| PICTURE.windows(8).any(|of| of == part)));
+
+    // The files are no pictures, so a thumbnail can only come from the disk.
+    let after = on_disk(parent.path(), 1 << 20, 0);
+    let thumbnails = Thumbnails::new(NonZeroUsize::MIN, 1 << 20).and_on_disk(after.clone());
+    let wanted = Wanted { owner: ana.principal.user, file: &files[0], media_type: "image/png", edge: 480 };
+    assert_eq!(thumbnails.get(&drive, wanted).await.unwrap(), PICTURE);
+    fs::copy(path_of(&files[0]), path_of(&files[2])).unwrap();
+    assert_eq!(after.get(&drive, &files[2], Source::Picture, 480).await, None, "it is that of another revision");
+
+    drive.remove_revision(&ana, files[1].entry.record.id, files[1].revision.rev).await.unwrap();
+    drive.trash_entry(&ana, At::Entry(files[3].entry.record.id), None).await.unwrap();
+    let purged = drive.trash_entry(&ana, At::Entry(files[4].entry.record.id), None).await.unwrap();
+    drive.purge(&ana, purged.trashed.unwrap()).await.unwrap();
+    after.sweep(&drive).await.unwrap();
+    assert_eq!(files.iter().map(|file| path_of(file).exists()).collect::<Vec<_>>(), [true, false, true, true, false]);
+    cluster.stop().await;
+}
+
+#[test]
+fn the_one_that_was_used_longest_ago_makes_room() {
+    let parent = tempfile::tempdir().unwrap();
+    let of_three = on_disk(parent.path(), 3 * BLOCK_BYTES, 0);
+    for number in 1..=3 {
+        let name = format!("1-1-1-{number}");
+        of_three.0.write(&name, b"small").unwrap();
+        let file = File::open(of_three.0.path.join(name)).unwrap();
+        file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(number)).unwrap();
+    }
+    of_three.0.read("1-1-1-1").unwrap();
+    of_three.0.write("1-1-1-4", b"small").unwrap();
+    of_three.0.write("1-1-1-5", &[0; 4 * BLOCK_BYTES as usize]).unwrap();
+    on_disk(parent.path(), 1 << 20, u64::MAX).0.write("1-1-1-6", b"on a full disk").unwrap();
+    assert_eq!(listed(&of_three), ["1-1-1-1", "1-1-1-3", "1-1-1-4"]);
+
+    // The operator has turned it off.
+    fs::write(of_three.0.path.join("notes"), "not ours").unwrap();
+    on_disk(parent.path(), 0, 0).0.trim(&mut None, 0).unwrap();
+    assert_eq!(listed(&of_three), ["notes"]);
+}

@@ -1,0 +1,271 @@
+//! Shares in WebDAV: the matrix of who may do what, and what sync clients rely on.
+
+use bytes::Bytes;
+use http::Method;
+use serde_json::json;
+
+use super::client::Client;
+use crate::answer::Answer;
+use crate::node::Node;
+
+const SHARED: &str = "/Shared%20with%20me";
+const LOCK: &str =
+    r#"<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><write/></locktype></lockinfo>"#;
+const OWNCLOUD: &str = "http://owncloud.org/ns";
+
+struct Dav<'n> {
+    name: &'static str,
+    client: Client<'n>,
+}
+
+impl<'n> Dav<'n> {
+    async fn of(node: &'n Node, name: &'static str) -> Self {
+        Self { name, client: Client::of(node, name).await }
+    }
+
+    /// `~` stands for the folder of what ana shares, and `@` for the folders beside `files`.
+    fn url(&self, path: &str) -> String {
+        let (kind, path) =
+            path.strip_prefix('@').map_or(("files", path), |path| path.split_at(path.find('/').unwrap()));
+        format!("/remote.php/dav/{kind}/{}{}", self.name, path.replace('~', &format!("{SHARED}/ana")))
+    }
+
+    /// `line` is a method, a path, and perhaps a destination.
+    async fn with(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Answer {
+        let words: Vec<&str> = line.split(' ').collect();
+        let (to, mut headers) = (words.get(2).map(|to| self.url(to)), headers.to_vec());
+        headers.extend(to.as_deref().map(|to| ("destination", to)));
+        let method = Method::from_bytes(words[0].as_bytes()).unwrap();
+        self.client.send(method, &self.url(words[1]), &headers, Bytes::from(body.to_owned())).await
+    }
+
+    async fn ask(&self, line: &str) -> Answer {
+        let set =
+            r#"<propertyupdate xmlns="DAV:"><set><prop><glaze xmlns="k">ash</glaze></prop></set></propertyupdate>"#;
+        match line.split(' ').next().unwrap() {
+            "PUT" => self.with(line, &[], self.name).await,
+            "LOCK" => self.with(line, &[], LOCK).await,
+            "PROPPATCH" => self.with(line, &[], set).await,
+            _ => self.with(line, &[("depth", if line.starts_with("PROPFIND") { "1" } else { "infinity" })], "").await,
+        }
+    }
+
+    async fn status(&self, line: &str) -> u16 {
+        self.ask(line).await.status.as_u16()
+    }
+
+    /// The values of a property: of the entry, and of those in it.
+    async fn values(&self, path: &str, name: &str) -> Vec<String> {
+        let (space, prefix) = if ["getetag", "displayname"].contains(&name) { ("DAV:", "d") } else { (OWNCLOUD, "oc") };
+        let asked = format!(r#"<propfind xmlns="DAV:"><prop><{name} xmlns="{space}"/></prop></propfind>"#);
+        let answer = self.with(&format!("PROPFIND {path}"), &[("depth", "1")], &asked).await;
+        assert_eq!(answer.status, 207, "{path}");
+        let begin = format!("<{prefix}:{name}>");
+        let values = answer.text().split(&begin).skip(1);
+        values.map(|rest| rest.split('<').next().unwrap().to_owned()).collect()
+    }
+
+    async fn share(&self, path: &str, with: &str, role: &str) {
+        self.client.call("/members/set", json!({ "path": path, "user": with, "role": role })).await.ok();
+    }
+
+    async fn has(&self, files: &[&str]) {
+        for path in files {
+            self.client.put(path, "&mode=overwrite", path.as_bytes()).await.ok();
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_matrix_of_roles() {
+    let node = Node::start(&[]);
+    let ana = Dav::of(&node, "ana").await;
+    ana.has(&["/desk/in/a", "/desk/in/sub/b", "/desk/one", "/desk/secret"]).await;
+    let mut users = Vec::new();
+    for (name, role) in
+        [("stranger", None), ("former", Some("editor")), ("viewer", Some("viewer")), ("editor", Some("editor"))]
+    {
+        let user = Dav::of(&node, name).await;
+        user.has(&["/own"]).await;
+        for (path, role) in ["/desk/in", "/desk/one"].into_iter().zip(role.into_iter().cycle()) {
+            ana.share(path, name, role).await;
+        }
+        users.push(user);
+    }
+    let file = users[3].values("~/in/a", "fileid").await.remove(0);
+    let secret = ana.values("/desk/secret", "fileid").await[0].parse::<u64>().unwrap();
+    let beside = file.parse::<u64>().unwrap() >> 40 << 40 | secret;
+    for path in ["/desk/in", "/desk/one"] {
+        ana.client.call("/members/remove", json!({ "path": path, "user": "former" })).await.ok();
+    }
+
+    // For a stranger and a former member, a viewer, an editor.
+    for (line, [outsider, viewer, editor]) in [
+        ("PROPFIND ~", [404, 207, 207]),
+        ("PROPFIND ~/in", [404, 207, 207]),
+        ("GET ~/in/sub/b", [404, 200, 200]),
+        ("GET ~/one", [404, 200, 200]),
+        ("GET ~/secret", [404, 404, 404]),
+        ("GET ~/one/secret", [404, 404, 404]),
+        ("GET ~/in/%2E%2E/secret", [404, 404, 404]),
+        ("COPY ~/in /copy", [404, 201, 201]),
+        ("MKCOL ~/in", [403, 405, 405]),
+        ("MKCOL ~/new", [403, 403, 403]),
+        ("MKCOL ~/in/new", [403, 403, 201]),
+        ("PUT ~/secret", [403, 403, 403]),
+        ("PUT ~/in/new/c", [403, 403, 201]),
+        ("PUT ~/in/a", [403, 403, 204]),
+        ("PUT ~/one", [403, 403, 204]),
+        ("MKCOL @uploads/t ~/in/large", [403, 403, 201]),
+        ("PROPPATCH ~/in/a", [404, 403, 207]),
+        (&format!("PROPFIND @versions/versions/{file}"), [404, 403, 207]),
+        (&format!("PROPFIND @versions/versions/{beside}"), [404, 403, 404]),
+        ("COPY /own ~/in/copied", [403, 403, 201]),
+        ("COPY /own ~/one", [403, 403, 204]),
+        ("COPY /own ~/in", [403, 403, 403]),
+        ("COPY /own ~/beside", [403, 403, 403]),
+        ("COPY ~/in/a ~/in/twin", [404, 403, 201]),
+        ("MOVE ~/in/twin ~/in/sub/twin", [404, 403, 201]),
+        ("MOVE ~/in/sub /taken", [404, 403, 201]),
+        ("MOVE /own ~/in/given", [403, 403, 201]),
+        ("MOVE ~/in /mine", [404, 403, 403]),
+        ("MOVE ~/one /mine", [404, 403, 403]),
+        ("MOVE ~ /mine", [404, 403, 403]),
+        ("DELETE ~/in/a", [404, 403, 204]),
+        ("LOCK ~/one", [403, 403, 200]),
+        ("DELETE ~", [404, 403, 403]),
+        ("DELETE ~/in", [404, 204, 204]),
+        ("PROPFIND ~/in", [404, 404, 404]),
+    ] {
+        for (user, expected) in users.iter().zip([outsider, outsider, viewer, editor]) {
+            assert_eq!(user.status(line).await, expected, "{line} by {}", user.name);
+        }
+    }
+    let left = ["/", "/in/", "/in/copied", "/in/given", "/in/new/", "/in/new/c", "/one", "/secret"];
+    assert_eq!(ana.client.paths("").await, left.map(|path| format!("/desk{path}")), "leaving deletes nothing");
+    assert_eq!(ana.client.get("/desk/one").await.body, "/own");
+    assert_eq!(users[2].client.paths("").await, ["/copy/", "/copy/a", "/copy/sub/", "/copy/sub/b", "/own"]);
+    assert_eq!(users[3].client.get("/taken/b").await.body, "/desk/in/sub/b");
+    assert_eq!(users[3].status("GET /own").await, 404);
+    let trash = users[3].ask("PROPFIND @trashbin/trash").await.text().to_owned();
+    assert!(trash.contains("own.d") && !trash.contains("desk"), "{trash}");
+}
+
+#[tokio::test]
+async fn the_root_tells_of_each_change_in_a_share_and_of_no_other() {
+    let node = Node::start(&[]);
+    let (ana, ben) = (Dav::of(&node, "ana").await, Dav::of(&node, "ben").await);
+    ana.has(&["/x/in/sub/a", "/y/IN/b"]).await;
+    let mut last = String::new();
+    let mut has_changed = async || {
+        let tag = ben.values("/", "getetag").await.remove(0);
+        assert!(ben.with("PROPFIND /", &[("depth", "0")], "").await.text().contains(&tag), "at both depths");
+        std::mem::replace(&mut last, tag.clone()) != tag
+    };
+    has_changed().await;
+    assert_eq!(ben.values("/", "displayname").await, [""]);
+    ana.share("/x/in", "ben", "viewer").await;
+    assert!(has_changed().await);
+    assert_eq!(ben.values("/", "size").await, ["11", "11"], "what a sync will download");
+    assert_eq!(ben.values("~", "owner-id").await, ["ben", "ana"]);
+    assert_eq!(ben.values("~/in", "permissions").await, ["SGDNV", "SG"]);
+    ana.has(&["/x/beside"]).await;
+    assert!(!has_changed().await);
+    ana.has(&["/x/in/sub/c"]).await;
+    assert!(has_changed().await);
+    ana.share("/x/in", "ben", "editor").await;
+    assert!(has_changed().await);
+    assert_eq!(ben.values("~/in/sub", "permissions").await, ["SGDNVCK", "SGDNVW", "SGDNVW"]);
+
+    // The same name twice, and the same entry twice.
+    ana.share("/y/IN", "ben", "viewer").await;
+    ana.share("/x/in/sub/a", "ben", "editor").await;
+    let second = format!("IN ({})", ana.values("/y/IN", "fileid").await[0]);
+    assert_eq!(ben.values("~", "displayname").await, ["ana", "in", &second, "a"]);
+    assert_eq!(ben.ask(&format!("GET ~/{}/b", second.replace(' ', "%20"))).await.body, "/y/IN/b");
+    assert_ne!(ben.values("~/a", "id").await, ben.values("~/in/sub/a", "id").await);
+    assert_eq!(ben.status("MOVE ~/in/sub/a ~/a").await, 403, "it would delete the file");
+    let received = "/ocs/v2.php/apps/files_sharing/api/v1/shares?format=json&shared_with_me=true";
+    let received = &ben.client.send(Method::GET, received, &[], Bytes::new()).await.ok()["ocs"]["data"][2];
+    assert_eq!([&received["path"], &received["uid_owner"]], ["/Shared with me/ana/a", "ana"]);
+
+    // An entry of the user's own is never hidden.
+    ben.has(&["/shared%20with%20me/mine"]).await;
+    assert_eq!(ben.values("/", "displayname").await, ["", "Shared with me (2)", "shared with me"]);
+    assert_eq!(ben.status(&format!("GET {SHARED}/mine")).await, 200);
+    assert_eq!(ben.status(&format!("GET {SHARED}%20(2)/ana/a")).await, 200);
+    has_changed().await;
+    ana.client.call("/files/delete", json!({ "path": "/y" })).await.ok();
+    assert!(has_changed().await);
+}
+
+#[tokio::test]
+async fn locks_bind_owner_and_members_and_tell_nothing_of_the_rest() {
+    let node = Node::start(&[]);
+    let (ana, ben) = (Dav::of(&node, "ana").await, Dav::of(&node, "ben").await);
+    ana.has(&["/desk/in/a", "/desk/one", "/desk/other"]).await;
+    ana.share("/desk/in", "ben", "editor").await;
+    ana.share("/desk/one", "ben", "editor").await;
+    let unlock = async |user: &Dav<'_>, path: &str, token: &str| {
+        user.with(&format!("UNLOCK {path}"), &[("lock-token", token)], "").await.status
+    };
+    let other = ana.ask("LOCK /desk/other").await.header("lock-token").to_owned();
+    for (of_ben, of_ana) in [("~/in/a", "/desk/in/a"), ("~/one", "/desk/one")] {
+        let lock = ben.ask(&format!("LOCK {of_ben}")).await;
+        assert!(lock.text().contains(&format!("<d:lockroot><d:href>{}<", ben.url(of_ben))), "{}", lock.text());
+        let (token, put) = (lock.header("lock-token"), format!("PUT {of_ben}"));
+        assert_eq!([ana.status(&format!("PUT {of_ana}")).await, ben.status(&put).await], [423, 423]);
+        assert_eq!(ben.with(&put, &[("if", &format!("<{}> ({token})", ben.url(of_ben)))], "").await.status, 204);
+        assert_eq!(unlock(&ben, of_ben, &other).await, 409);
+        assert_eq!(unlock(&ben, of_ben, token).await, 204);
+    }
+    assert_eq!(unlock(&ana, "/desk/other", &other).await, 204, "it has outlived the changes of the member");
+
+    let above = ana.ask("LOCK /desk").await.header("lock-token").to_owned();
+    assert_eq!(ben.status("PUT ~/in/a").await, 423);
+    assert_eq!(unlock(&ben, "~/in", &above).await, 403);
+    assert_eq!(unlock(&ana, "/desk/in", "<other>").await, 409);
+    ana.client.call("/files/star", json!({ "path": "/desk/in/a", "starred": true })).await.ok();
+    let listed = ben.ask("PROPFIND ~/in").await.text().to_owned();
+    assert!(listed.contains("activelock") && !listed.contains("desk") && !listed.contains("favorite"), "{listed}");
+}
+
+#[tokio::test]
+async fn chunks_and_moves_respect_the_owner() {
+    let node = Node::start(&[]);
+    let (ana, ben) = (Dav::of(&node, "ana").await, Dav::of(&node, "ben").await);
+    node.admin_ok(&["user", "quota", "ana", "1MiB"]);
+    ana.has(&["/in/sub/a"]).await;
+    ana.share("/in", "ben", "editor").await;
+    ana.share("/in/sub", "ben", "editor").await;
+    let send = async |begin: &str| {
+        let begun =
+            [ben.status(begin).await, ben.status("PUT @uploads/t/1").await, ben.status("PUT @uploads/t/2").await];
+        assert_eq!(begun, [201; 3], "{begin}");
+    };
+    let used = async || ben.client.send(Method::GET, "/ocs/v2.php/cloud/user", &[], Bytes::new()).await.ok();
+    for (begin, name) in [("MKCOL @uploads/t", "old"), ("MKCOL @uploads/t ~/in/new", "new")] {
+        send(begin).await;
+        assert_eq!(ben.status(&format!("MOVE @uploads/t/.file ~/in/{name}")).await, 201);
+        assert_eq!(ana.client.get(&format!("/in/{name}")).await.body, "benben");
+        assert_eq!(used().await["ocs"]["data"]["quota"]["used"], 0);
+    }
+
+    // The copy would lie in the source, so deleting that would take both.
+    let before = ana.client.paths("").await;
+    assert_eq!(ben.status("MOVE ~/in/sub ~/sub/deeper").await, 412);
+    ben.has(&["/mine/small"]).await;
+    ben.client.put("/mine/large", "", &vec![7; 2 << 20]).await.ok();
+    assert_eq!(ben.status("MOVE /mine/large ~/in/sub/a").await, 507);
+    assert_eq!(ben.status("MOVE /mine ~/in/mine").await, 507);
+    assert_eq!(ben.client.paths("").await, ["/mine/", "/mine/large", "/mine/small"]);
+
+    assert_eq!(ben.status("MKCOL @uploads/u ~/in/late").await, 201);
+    assert_eq!(ben.status("PUT @uploads/u/1").await, 201);
+    ana.share("/in", "ben", "viewer").await;
+    assert_eq!(ben.status("PUT @uploads/u/2").await, 404);
+    assert_eq!(ben.status("MOVE @uploads/u/.file ~/in/late").await, 404);
+    send("MKCOL @uploads/t").await;
+    assert_eq!(ben.status("MOVE @uploads/t/.file ~/in/late").await, 403);
+    assert_eq!(ana.client.paths("").await, before);
+}
