@@ -78,7 +78,7 @@ pub async fn show(State(accounts): State<Accounts>, request: Request) -> Respons
     let form = Form::parse(request.uri().query().unwrap_or("").as_bytes());
     match Ask::parse(&form, &accounts.redirect_uris) {
         Ok(ask) => match ask.code_request(&form) {
-            Ok(_) => page::sign_in(&ask, accounts.single_sign_on.name(), None),
+            Ok(_) => page::sign_in(&ask, page::Language::of(request.headers()), accounts.single_sign_on.name(), None),
             Err(problem) => ask.refused("invalid_request", problem),
         },
         Err(problem) => page::problem(problem),
@@ -118,7 +118,9 @@ pub async fn submit(State(accounts): State<Accounts>, address: PeerAddress, requ
     }
     match sign_in(&accounts, &ask, &form, code_request, address).await {
         Ok(code) => ask.granted(&code),
-        Err(error) => page::sign_in(&ask, accounts.single_sign_on.name(), Some(&error)),
+        Err(error) => {
+            page::sign_in(&ask, page::Language::of(&head.headers), accounts.single_sign_on.name(), Some(&error))
+        }
     }
 }
 

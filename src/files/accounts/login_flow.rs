@@ -74,7 +74,7 @@ async fn done(State(accounts): State<Accounts>, request: Request) -> Response {
         return page::problem("The app has not got access.");
     };
     accounts.waiting_codes.0.insert(challenge.to_owned(), (code.to_owned(), client.to_owned()));
-    page::back_to_the_app()
+    page::back_to_the_app(page::Language::of(request.headers()))
 }
 
 /// 404 tells the app to ask again.

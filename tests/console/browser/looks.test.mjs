@@ -1,7 +1,7 @@
 // Tests that important elements are visible, light and dark, on a desktop and on a phone. Screenshots are not compared
 // with stored ones. The latest are saved beside the tests' modules, for people to look at.
 import assert from 'node:assert/strict'
-import { mkdirSync } from 'node:fs'
+import { mkdirSync, readFileSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { rootPassword, user } from './node.mjs'
@@ -90,4 +90,45 @@ test('in the language of the browser', async () => {
     assert.deepEqual([await page.getAttribute('html', 'lang'), complaints], [language, []])
     await context.close()
   }
+})
+
+test('the server refuses in Korean, too', async () => {
+  const person = await browser.person({ ...phone, locale: 'ko-KR' })
+  await person.signIn(node, user)
+  await person.page.setInputFiles('input[data-role=files]', { name: 'Who?.txt', mimeType: 'text/plain', buffer: Buffer.from('a') })
+  await person.page.getByText('Windows에서 쓸 수 없는 이름입니다.').waitFor()
+  const { login } = await (await person.page.request.post(`${node.web}/index.php/login/v2`)).json()
+  await person.page.goto(login)
+  for (const [password, answer] of [['wrong', '사용자 이름이나 비밀번호가 틀렸습니다.'], [user.password, '앱으로 돌아가세요.']]) {
+    await person.page.getByLabel('사용자 이름').fill(user.name)
+    await person.page.getByLabel('비밀번호').fill(password)
+    await person.clicks('로그인하고 허용')
+    await person.page.getByText(answer).waitFor()
+  }
+  await person.context.close()
+
+  const read = (path) => readFileSync(join(import.meta.dirname, '../../..', path), 'utf8')
+  const services = readdirSync(join(import.meta.dirname, '../../../src/services'), { recursive: true }).filter((name) => name.endsWith('.rs'))
+  const server = [read('cluster/metadata/src/refusal.rs'), ...services.map((name) => read(`src/services/${name}`))].join()
+  const messages = [...read('src/console/app/src/words/ko-refusals.ts').matchAll(/^ {2}'(.+?)':/gm)].map((match) => match[1])
+  assert.deepEqual([messages.length > 20, messages.filter((message) => !server.includes(`"${message}`))], [true, []])
+})
+
+test('a long name keeps its ending, and a double click opens once', async () => {
+  const person = await browser.person({ viewport: phone.viewport })
+  const { page } = person
+  await person.signIn(node, user)
+  await page.setInputFiles('input[data-role=files]', { name: `a${' long'.repeat(20)} name.exe`, mimeType: 'text/plain', buffer: Buffer.from('a') })
+  const label = page.locator('.label', { hasText: 'name.exe' })
+  assert.deepEqual(await label.evaluate((label) => [label.scrollWidth <= label.clientWidth, label.childNodes[1].textContent]), [true, '.exe'])
+
+  const { csrf } = await (await page.request.get(`${node.web}/console/session`)).json()
+  await page.request.post(`${node.web}/files/create_folder`, { data: { path: '/outer/inner/innermost' }, headers: { 'X-Onggi-CSRF': csrf } })
+  await page.goto(`${node.web}/drive/outer`)
+  await person.row('inner').locator('.label').click()
+  await person.sees('innermost')
+  await page.mouse.down({ clickCount: 2 })
+  await page.mouse.up({ clickCount: 2 })
+  assert.equal(page.url(), `${node.web}/drive/outer/inner`)
+  await person.context.close()
 })

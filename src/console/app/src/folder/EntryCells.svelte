@@ -20,12 +20,15 @@
   const { entry, chosen, place, pictures = [], name, tick }: Props = $props()
   const modified = $derived(modifiedOf(entry))
   const size = $derived(sizeOf(entry))
+  const shown = $derived(harmless(entry.name))
+  /** A long name is cut before its ending, which says what the file is. */
+  const ending = $derived((entry.type === 'file' && /^.{16,}(\.\w{1,8})$/.exec(shown)?.[1]) || '')
 </script>
 
 <div role="gridcell" class="name">
   <span class={['icon', entry.type, entry.type === 'file' && kindOf(entry)]}><Picture addresses={pictures}><Icon name={iconOf(entry)} /></Picture></span>
   <button type="button" tabindex="-1" class="label" onclick={name}>
-    {harmless(entry.name)}{#if place}<small>{harmless(place)}</small>{/if}
+    <span class="stem">{shown.slice(0, shown.length - ending.length)}</span>{ending}{#if place}<small>{harmless(place)}</small>{/if}
   </button>
   {#if stars.ids.has(entry.id)}<span class="star" role="img" aria-label={t('star_mark')}><Icon name="star" size={16} /></span>{/if}
   <button type="button" tabindex="-1" class="tick" aria-label={t('select', { name: entry.name })} onclick={tick}>
@@ -76,20 +79,27 @@
     fill: var(--clay-tint);
   }
   .label {
+    display: flex;
+    align-items: baseline;
     min-width: 0;
     padding: var(--gap-2) 0;
     overflow: hidden;
     text-align: start;
-    text-overflow: ellipsis;
     white-space: nowrap;
     background: none;
     border: 0;
+  }
+  .stem,
+  small {
+    overflow: hidden;
+    text-overflow: ellipsis;
   }
   .label:hover {
     text-decoration: underline;
     text-underline-offset: 3px;
   }
   small {
+    flex-shrink: 100000;
     margin-inline-start: var(--gap-3);
     color: var(--ink-soft);
   }

@@ -84,6 +84,18 @@
     event.stopPropagation()
     selection.only(entries, index)
     open(entry)
+    ignoreSecondClick()
+  }
+
+  /** People double-click names out of habit. The second click must not act on what the first one has opened. */
+  function ignoreSecondClick() {
+    const listening = new AbortController()
+    const ignore = (event: MouseEvent) => {
+      if (event.detail < 2) return listening.abort()
+      event.preventDefault()
+      event.stopPropagation()
+    }
+    for (const type of ['mousedown', 'click', 'dblclick'] as const) addEventListener(type, ignore, { capture: true, signal: listening.signal })
   }
 
   function tap(entry: Entry, index: number) {

@@ -61,8 +61,10 @@
           <p class="name">{nameOf(item.path)}</p>
           <p class="from">{item.path} · {t('trash_deleted_at', { date: dateTime(item.deleted) })}</p>
         </div>
-        <Button onclick={() => restore(item)}>{t('trash_restore')}</Button>
-        <Button weight="quiet" danger onclick={() => (sure = item)}>{t('purge')}</Button>
+        <div class="buttons">
+          <Button onclick={() => restore(item)}>{t('trash_restore')}</Button>
+          <Button weight="quiet" danger onclick={() => (sure = item)}>{t('purge')}</Button>
+        </div>
       </li>
     {/each}
   </ul>
@@ -97,6 +99,11 @@
     flex: 1 1 12rem;
     min-width: 0;
     overflow-wrap: anywhere;
+  }
+  .buttons {
+    display: flex;
+    gap: var(--gap-2);
+    margin-inline-start: auto;
   }
   .from,
   .none {

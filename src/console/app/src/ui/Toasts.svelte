@@ -45,6 +45,13 @@
       bottom: 4.5rem;
     }
   }
+  /* In a narrow window, they would cover the tray of uploads. */
+  @media (max-width: 80rem) {
+    :global(body:has([data-role='tray'])) .toasts {
+      top: var(--gap-4);
+      bottom: auto;
+    }
+  }
   /* On phones, the buttons of a dialog are at the bottom. */
   .toasts:popover-open {
     inset: var(--gap-4) auto auto 50%;
@@ -72,5 +79,9 @@
   p {
     flex: 1;
     overflow-wrap: anywhere;
+  }
+  /* Messages of the server begin with a small letter. */
+  .bad p::first-letter {
+    text-transform: uppercase;
   }
 </style>

@@ -46,7 +46,7 @@
 <svelte:window {onbeforeunload} />
 
 {#if hasRows || tray.interrupted.length > 0}
-  <section aria-label={t('tray_title')}>
+  <section data-role="tray" aria-label={t('tray_title')}>
     <header>
       <div>
         <h2>{hasRows ? title : t('tray_title')}</h2>

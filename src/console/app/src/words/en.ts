@@ -461,7 +461,7 @@ export const en = {
   connect_sync: 'Keep a folder in sync',
   connect_sync_text: 'With the program onggi on your computer. Changes go in both directions until you stop it.',
   connect_dav: 'WebDAV and Nextcloud apps',
-  connect_dav_text: 'For file managers, and for the apps of Nextcloud and ownCloud. Sign in with your user name and an app password.',
+  connect_dav_text: 'For file managers, and for the apps of Nextcloud and ownCloud. Sign in with your user name and an app password. In GNOME, begin the address with davs://, and in KDE with webdavs://.',
   connect_dav_apps: 'Server address for Nextcloud and ownCloud apps',
   connect_dav_address: 'WebDAV address',
   connect_dav_password: 'Create an app password',

@@ -1,12 +1,13 @@
 // Texts for errors of calls.
 import { ApiError } from '../api/http'
-import { t } from './words'
+import { refusal, t } from './words'
 
 export function inWords(error: unknown): string {
   if (!(error instanceof ApiError)) return t('error_unknown', { code: String(error) })
   if (error.status === 0) return t('error_offline')
   if (error.code === 'full') return t('error_full')
-  if (error.passing) return t('error_busy')
+  if (error.passing && error.code !== 'too_many_attempts') return t('error_busy')
   if (error.code === 'elsewhere') return t('error_elsewhere')
-  return error.message || t('error_unknown', { code: error.code })
+  const { rule } = error.details
+  return error.message ? refusal(typeof rule === 'string' ? rule : error.code, error.message) : t('error_unknown', { code: error.code })
 }

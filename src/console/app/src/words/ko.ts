@@ -2,6 +2,8 @@
 import { manage } from './ko-manage'
 import type { Table } from './words'
 
+export { refusal } from './ko-refusals'
+
 export const ko: Table = {
   ...manage,
   product: 'Onggi',
@@ -439,7 +441,7 @@ export const ko: Table = {
   connect_sync: '폴더 동기화',
   connect_sync_text: '내 컴퓨터의 onggi 프로그램을 씁니다. 중지할 때까지 변경 사항이 양방향으로 반영됩니다.',
   connect_dav: 'WebDAV와 Nextcloud 앱',
-  connect_dav_text: '파일 관리자와 Nextcloud, ownCloud 앱에 씁니다. 사용자 이름과 앱 비밀번호로 로그인하세요.',
+  connect_dav_text: '파일 관리자와 Nextcloud, ownCloud 앱에 씁니다. 사용자 이름과 앱 비밀번호로 로그인하세요. 주소를 GNOME에서는 davs://, KDE에서는 webdavs://로 시작하세요.',
   connect_dav_apps: 'Nextcloud, ownCloud 앱의 서버 주소',
   connect_dav_address: 'WebDAV 주소',
   connect_dav_password: '앱 비밀번호 만들기',

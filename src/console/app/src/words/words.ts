@@ -9,6 +9,7 @@ export type Table = Partial<Record<Word, string>> & Record<Exclude<Word, `${stri
 
 const language = navigator.language || 'en'
 let table: Table = en
+let translated = (_code: string, message: string) => message
 
 /** Takes the first of the browser's languages that has a table. English also stays if that cannot be loaded. */
 export async function chooseLanguage(): Promise<void> {
@@ -16,6 +17,7 @@ export async function chooseLanguage(): Promise<void> {
   const loaded = chosen === 'ko' ? await import('./ko').catch(() => undefined) : undefined
   if (!loaded) return
   table = loaded.ko
+  translated = loaded.refusal
   document.documentElement.lang = 'ko'
 }
 
@@ -27,6 +29,9 @@ export function t(word: Word, holes: Holes = {}): string {
   const text = (holes.count === 1 ? table[`${word}_one` as Word] : undefined) ?? table[word] ?? en[word]
   return text.replace(/\{(\w+)\}/g, (_, name: string) => shown(holes[name]))
 }
+
+/** Returns a refusal of the server in the language of the page. */
+export const refusal = (code: string, message: string): string => translated(code, message)
 
 function shown(value: string | number | undefined): string {
   return typeof value === 'number' ? value.toLocaleString(language) : harmless(value ?? '')

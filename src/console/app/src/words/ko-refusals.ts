@@ -1,0 +1,73 @@
+// Refusals of the server in Korean, translated by a language model. The server speaks English only.
+
+/**
+ * By the beginning of the server's message, for refusals that share their code. `{count}` is the first number in the
+ * message. A test checks that the server still has each of these texts.
+ */
+const byMessage: Record<string, string> = {
+  'there is no such user': '그런 사용자가 없습니다.',
+  'there is already a user with this name': '같은 이름의 사용자가 이미 있습니다.',
+  'the user is disabled': '사용이 중지된 사용자입니다.',
+  'the user name or the password is wrong': '사용자 이름이나 비밀번호가 틀렸습니다.',
+  'the password must have at least': '비밀번호는 {count}자 이상이어야 합니다.',
+  'the password must have at most': '비밀번호는 {count}바이트 이하여야 합니다.',
+  'the password must not be the user name': '사용자 이름은 비밀번호로 쓸 수 없습니다.',
+  'the password must not be empty': '비밀번호를 입력하세요.',
+  'an app password needs a name': '나중에 찾아서 해제할 수 있도록 앱 비밀번호에 이름을 붙이세요.',
+  'you cannot share with yourself': '자기 자신과는 공유할 수 없습니다.',
+  'share a folder, not the whole drive': '드라이브 전체는 공유할 수 없습니다. 폴더를 공유하세요.',
+  'there is no such shared folder': '공유 폴더가 없거나 접근 권한이 없습니다.',
+  'your role in this folder does not allow this': '이 폴더에서는 이 작업을 할 권한이 없습니다.',
+  'the link would already have expired': '만료일이 이미 지났습니다.',
+  'a link must allow at least one download': '링크는 다운로드를 한 번 이상 허용해야 합니다.',
+  'the link does not allow uploads': '이 링크로는 업로드할 수 없습니다.',
+  'there is no file or folder at this path': '이 위치에 파일이나 폴더가 없습니다.',
+  'there is no such item in the trash': '휴지통에 없는 항목입니다.',
+  'the file has no such revision': '이 파일에는 그런 버전이 없습니다.',
+  'the bucket name is taken by another user': '다른 사용자가 쓰고 있는 버킷 이름입니다.',
+  'you already own a bucket with this name': '같은 이름의 버킷이 이미 있습니다.',
+  'the bucket is not empty': '버킷이 비어 있지 않습니다.',
+}
+
+/** By the rule that a name breaks, or else by the code. */
+const byCode: Record<string, string> = {
+  empty: '이름을 입력하세요.',
+  dots: '“.”과 “..”은 이름으로 쓸 수 없습니다.',
+  too_long: '이름이 너무 깁니다. {count}바이트까지 쓸 수 있습니다(한글은 한 글자에 3바이트).',
+  control_character: '이름에는 제어 문자를 쓸 수 없습니다.',
+  slash: '이름에는 “/”를 쓸 수 없습니다.',
+  character: 'Windows에서 쓸 수 없는 이름입니다. \\ * ? " < > | 문자를 쓰거나 “C:”처럼 시작할 수 없습니다.',
+  ending: '이름은 공백이나 마침표로 끝날 수 없습니다.',
+  device_name: 'Windows가 장치 이름으로 쓰는 이름입니다. 다른 이름을 쓰세요.',
+  path_too_long: '경로가 너무 깁니다.',
+  too_deep: '폴더가 너무 깊이 중첩되어 있습니다.',
+  exists: '같은 이름의 항목이 이미 있습니다.',
+  not_found: '찾을 수 없습니다. 삭제되었거나 이동되었을 수 있습니다.',
+  stale_revision: '그사이에 파일이 변경되었습니다.',
+  not_a_folder: '폴더가 아니라 파일입니다.',
+  not_a_file: '파일이 아니라 폴더입니다.',
+  into_itself: '폴더를 그 폴더 안으로 이동하거나 복사할 수 없습니다.',
+  parent_gone: '원래 폴더가 삭제되었습니다. 복원할 위치를 선택하세요.',
+  mass_delete_held: '이 기기가 1분 안에 드라이브의 대부분을 삭제해서 삭제가 중지되었습니다. 소유자가 허용할 수 있습니다.',
+  too_far_back: '드라이브의 기록이 그 시점까지 남아 있지 않습니다.',
+  too_many_entries: '한 번에 {count}개까지만 처리할 수 있습니다.',
+  too_many: '이미 {count}개가 있습니다. 먼저 하나를 해제하세요.',
+  quota_exceeded: '저장 공간이 부족합니다. 휴지통을 비우거나 이전 버전을 삭제하거나 관리자에게 용량을 요청하세요.',
+  link_expired: '만료된 링크입니다.',
+  password_required: '이 링크에는 비밀번호가 필요합니다.',
+  wrong_password: '비밀번호가 틀렸습니다.',
+  too_many_attempts: '실패한 시도가 너무 많습니다. {count}초 후에 다시 시도하세요.',
+  unauthenticated: '다시 로그인하세요.',
+}
+
+/** The server's own words follow these, because only they say what is wrong. */
+const general: Record<string, string> = {
+  invalid: '요청이 올바르지 않습니다.',
+  denied: '허용되지 않는 작업입니다.',
+  conflict: '현재 상태에서는 할 수 없는 작업입니다.',
+}
+
+export function refusal(code: string, message: string): string {
+  const known = Object.entries(byMessage).find(([beginning]) => message.startsWith(beginning))?.[1] ?? byCode[code]
+  return known?.replace('{count}', /\d+/.exec(message)?.[0] ?? '') ?? `${general[code] ?? '요청에 실패했습니다.'} (${message})`
+}
