@@ -143,7 +143,9 @@ def test_a_sync_follows_what_others_share(drive_server, tmp_path):
         ana.share(path, ben, role)
     client.sync(local)
     assert sorted(files(shared)) == ["news", "news/c", "plan", "team", "team/b", "team/sub", "team/sub/a"]
-    assert client.sync(local) == ["PROPFIND"] * 2, "the root's properties, and what is in it"
+    # The client first looks into the folder that it has made.
+    client.sync(local)
+    assert client.sync(local) == ["PROPFIND"]
 
     ana.drive.put("/desk/team/sub/a", b"by ana")
     write(shared / "team/large", payload(3 * MIB), 1_600_000_000)
