@@ -27,12 +27,18 @@ use crate::s3::auth::AuthOptions;
 use crate::s3::presign::Presigner;
 use crate::services::ServiceOptions;
 use crate::services::drive::thumbnails::Thumbnails;
+use crate::services::drive::thumbnails::on_disk::{DiskRoom, OnDisk};
 use crate::services::single_sign_on::SingleSignOnOptions;
 
 /// The disks of a process share the result, so that its limits hold for the machine.
 pub fn drive(config: &Config) -> DriveOptions {
     let drive = &config.drive;
     let thumbnails = drive.thumbnail_jobs.map(|jobs| Thumbnails::new(jobs, drive.thumbnail_cache_bytes.0));
+    // Thumbnails must not take the last room from uploads.
+    let free_bytes_min = config.storage.reserve_bytes.0.saturating_mul(2);
+    let room = DiskRoom { bytes_max: drive.thumbnail_disk_bytes.0, free_bytes_min };
+    let on_disk = OnDisk::new(config.node.data_dir.join("thumbnails"), room);
+    let thumbnails = thumbnails.map(|thumbnails| thumbnails.and_on_disk(on_disk));
     DriveOptions { thumbnails, suggests_users: drive.suggest_users, editor: Editor::new(&config.office) }
 }
 

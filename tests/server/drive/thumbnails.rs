@@ -241,3 +241,32 @@ async fn a_program_gets_the_bytes_and_nothing_else() {
     let answer = get(&ana, "/files/thumbnail?path=/a.mp4").await;
     assert!(answer.status == 409 && answer.text().contains("lacks the program"), "{}", answer.text());
 }
+
+#[tokio::test]
+async fn a_thumbnail_outlasts_a_restart_but_not_its_file() {
+    let directory = TempDir::new().unwrap();
+    let data = directory.path().join("data");
+    let kept = || -> Vec<_> {
+        let files = std::fs::read_dir(data.join("thumbnails")).into_iter().flatten().flatten();
+        files.filter_map(|file| Some((file.path(), std::fs::read(file.path()).ok()?))).collect()
+    };
+    let node = Node::start_in(&data, &[]);
+    let ana = Client::of(&node, "ana").await;
+    for name in ["a", "b"] {
+        ana.put(&format!("/{name}.png"), "", &flag(600, ImageFormat::Png)).await.ok();
+    }
+    let made = get(&ana, "/files/thumbnail?path=/a.png").await.body;
+    let of_a = kept();
+    assert_eq!(of_a.len(), 1);
+    assert!(!is_on_disk(&data, &made[made.len() / 2..]));
+    assert_eq!(get(&ana, "/files/thumbnail?path=/b.png").await.body, made);
+    let deleted = ana.call("/files/delete", json!({ "path": "/b.png" })).await.ok();
+    ana.call("/files/purge", json!({ "trashed": deleted["trashed"] })).await.ok();
+    drop(node);
+
+    let node = Node::start_in(&data, &[]);
+    let ana = Client::sign_in(&node, "ana").await;
+    assert_eq!(get(&ana, "/files/thumbnail?path=/a.png").await.body, made);
+    crate::until::until("that of the purged file is gone", async || kept().len() == 1).await;
+    assert!(kept() == of_a, "a thumbnail that is made again is encrypted with another nonce");
+}

@@ -15,7 +15,8 @@ use onggi_cluster::id::{BucketId, EntryId, OwnerKey};
 use onggi_cluster::metadata::tree;
 use onggi_cluster::metadata::view::MetadataView;
 use parking_lot::Mutex;
-use tokio::time::sleep;
+use tokio::sync::Semaphore;
+use tokio::time::{sleep, timeout};
 
 use crate::services::BoxError;
 use crate::services::drive::revisions::StoredFile;
@@ -29,6 +30,9 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
 const RETRY_MIN: Duration = Duration::from_secs(1);
 /// Revisions that one read looks for.
 const REVISIONS_AT_ONCE: usize = 200;
+/// A disk that hangs keeps no more threads than these, and a request no longer than this.
+const THREADS_MAX: usize = 4;
+const WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -47,6 +51,7 @@ struct Folder {
     used_bytes: Mutex<Option<u64>>,
     /// Each disk of the machine has a task for sweeps, because any of them may leave. One at a time does them.
     sweeper: tokio::sync::Mutex<()>,
+    threads: Arc<Semaphore>,
 }
 
 /// What a thumbnail is of.
@@ -82,15 +87,20 @@ fn names(file: &StoredFile, source: Source, edge: u32) -> (String, String) {
 impl OnDisk {
     /// The folder is made when it is first needed, if its parent exists.
     pub fn new(path: PathBuf, room: DiskRoom) -> Self {
-        Self(Arc::new(Folder { path, room, used_bytes: Mutex::default(), sweeper: Default::default() }))
+        let threads = Arc::new(Semaphore::new(THREADS_MAX));
+        Self(Arc::new(Folder { path, room, used_bytes: Mutex::default(), sweeper: Default::default(), threads }))
     }
 
     async fn blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Folder) -> Result<T, BoxError> + Send + 'static,
     ) -> Result<T, BoxError> {
-        let folder = self.0.clone();
-        tokio::task::spawn_blocking(move || work(&folder)).await?
+        let (folder, permit) = (self.0.clone(), self.0.threads.clone().acquire_owned().await?);
+        tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            work(&folder)
+        })
+        .await?
     }
 
     pub(super) async fn get(
@@ -101,7 +111,8 @@ impl OnDisk {
         edge: u32,
     ) -> Option<Bytes> {
         let ((name, bound_to), key) = (names(file, source, edge), drive.thumbnail_box.clone());
-        self.blocking(move |folder| Ok(key.open(&bound_to, &folder.read(&name)?)?.into())).await.ok()
+        let reading = self.blocking(move |folder| Ok(key.open(&bound_to, &folder.read(&name)?)?.into()));
+        timeout(WAIT_MAX, reading).await.ok()?.ok()
     }
 
     pub(super) async fn put(
@@ -114,8 +125,8 @@ impl OnDisk {
     ) {
         let ((name, bound_to), key, picture) =
             (names(file, source, edge), drive.thumbnail_box.clone(), picture.clone());
-        if let Err(error) = self.blocking(move |folder| Ok(folder.write(&name, &key.seal(&bound_to, &picture)?)?)).await
-        {
+        let writing = self.blocking(move |folder| Ok(folder.write(&name, &key.seal(&bound_to, &picture)?)?));
+        if let Err(error) = timeout(WAIT_MAX, writing).await.unwrap_or_else(|late| Err(late.into())) {
             tracing::info!(%error, "a thumbnail is kept in memory only");
         }
     }

@@ -90,6 +90,24 @@ async fn they_are_encrypted_and_last_as_long_as_their_revisions() {
     cluster.stop().await;
 }
 
+#[tokio::test]
+async fn a_disk_that_hangs_keeps_few_threads_and_no_request() {
+    let (parent, (cluster, drive, ana)) = (tempfile::tempdir().unwrap(), drive_of_ana().await);
+    let (hanging, file) = (on_disk(parent.path(), 1 << 20, 0), upload(&drive, &ana, "/a", "a").await);
+    // Whoever opens a pipe for reading waits until somebody opens it for writing.
+    let pipe = hanging.0.path.join(names(&file, Source::Picture, 480).0);
+    fs::create_dir(&hanging.0.path).unwrap();
+    rustix::fs::mknodat(rustix::fs::CWD, &pipe, rustix::fs::FileType::Fifo, rustix::fs::Mode::RWXU, 0).unwrap();
+    let gets = (0..3 * THREADS_MAX).map(|_| hanging.get(&drive, &file, Source::Picture, 480));
+    let found = timeout(30 * WAIT_MAX, futures::future::join_all(gets)).await;
+    let threads = Arc::strong_count(&hanging.0) - 1;
+    let writer = File::options().read(true).write(true).open(&pipe).unwrap();
+    fs::remove_file(pipe).unwrap();
+    drop(writer);
+    assert_eq!((found, threads), (Ok(vec![None; 3 * THREADS_MAX]), THREADS_MAX));
+    cluster.stop().await;
+}
+
 #[test]
 fn the_one_that_was_used_longest_ago_makes_room() {
     let parent = tempfile::tempdir().unwrap();
