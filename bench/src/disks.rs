@@ -1,6 +1,7 @@
 //! Measures Onggi on several disks of one machine, and MinIO on the same disks: how much one user can store, requests
 //! per second, and what clients see when a disk is lost.
-//! Owns: the order of the steps and the table. One server runs after the other, each with its defaults.
+//! Owns: the order of the steps and the table. The servers have their defaults. They take turns at each load, in the
+//! order A, B, B, A, so that disks whose speed drifts favour neither.
 //! Does not own: processes and directories (`server`), clients that fill the disks or watch for gaps (`probes`), the
 //! load (`s3`).
 
@@ -11,8 +12,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use futures::future::try_join_all;
 use serde::Serialize;
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::endpoint::Endpoint;
@@ -29,11 +30,14 @@ const LOADS: [Load; 3] = [
 const REBUILT: Load = Load { name: "16 MiB", bytes: 16 << 20, clients: 4 };
 /// Far below the most that a node can do, so that a delay is the rebuild's.
 const SMALL_PUTS_PER_SECOND: f64 = 500.0;
-/// One run of PUTs stores at most this part of the free space. There are six such runs, and the disks that are left
-/// must have room for copies of all of them.
+/// One run of PUTs stores at most this part of the free space. Each server has four such runs, and the disks that are
+/// left must have room for copies of all of them.
 const PART_OF_FREE_SPACE: u64 = 32;
 /// Time after which the loss of a disk has been noticed and groups have new leaders.
-const AFTERMATH: Duration = Duration::from_secs(15);
+const AFTERMATH: Duration = Duration::from_secs(4);
+/// All runs without a disk should end before Onggi begins to rebuild it, 30 s after the loss. MinIO rebuilds nothing while
+/// a disk is absent, and would be slowed down, too.
+const DEGRADED_SECONDS_MAX: f64 = 2.0;
 
 #[derive(clap::Args)]
 pub struct DisksOptions {
@@ -52,18 +56,27 @@ pub struct DisksOptions {
     /// Setting of Onggi, as SECTION.KEY=VALUE; may be repeated. Small disks need a smaller `storage.reserve_bytes`.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     settings: Vec<String>,
-    /// Seconds of each run of PUTs or GETs.
+    /// Seconds of each run of PUTs or GETs. Each figure is the geometric mean of two runs.
     #[arg(long, default_value_t = 10.0)]
     seconds: f64,
+    /// Measure only objects of this size: 4KiB, 1MiB or 64MiB. May be repeated.
+    #[arg(long = "size", value_name = "BYTES", value_parser = parse_size)]
+    sizes: Vec<u64>,
     /// First store objects until the disks are full. This takes as long as writing to all of them.
     #[arg(long)]
     fill: bool,
-    /// Lose the last disk, measure again, and wait until Onggi has all copies again.
+    /// After each load, lose the last disk, and measure again in the half minute before Onggi rebuilds it.
     #[arg(long)]
     lose: bool,
     /// Store so much in a new Onggi, lose the last disk, and measure its rebuild with only small writes beside it.
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     rebuild: Option<u64>,
+}
+
+fn parse_size(text: &str) -> anyhow::Result<u64> {
+    let bytes = parse_bytes(text).map_err(anyhow::Error::msg)?;
+    ensure!(LOADS.iter().any(|load| load.bytes == bytes), "the sizes are 4KiB, 1MiB and 64MiB");
+    Ok(bytes)
 }
 
 struct Load {
@@ -110,20 +123,25 @@ pub async fn run(options: &DisksOptions) -> anyhow::Result<Comparison> {
         let binary = binary.canonicalize().with_context(|| format!("find {}", binary.display()))?;
         setups.push(Setup { product, binary, dirs: dirs.clone(), settings: options.settings.clone() });
     }
-    let (mut results, mut failures) = (Vec::new(), Vec::new());
-    for setup in &setups {
-        let mut measured = Results { product: setup.product, figures: Vec::new(), failures: Vec::new() };
-        if let Err(error) = measure(setup, options, &mut measured).await {
-            measured.fail("the rest", &error);
+    let mut results: Vec<Results> = setups.iter().map(|setup| Results::new(setup.product)).collect();
+    for (setup, results) in setups.iter().zip(&mut results) {
+        if let Err(error) = measure_alone(setup, options, results).await {
+            results.fail("room and rebuild", &error);
         }
-        results.push(measured.figures);
-        failures.extend(measured.failures);
     }
-    let minio = results.get(1).map_or(&[][..], Vec::as_slice);
-    Ok(Comparison { disks: options.disks, rows: rows(&results[0], minio), failures })
+    let mut failures = Vec::new();
+    for load in LOADS.iter().filter(|load| options.sizes.is_empty() || options.sizes.contains(&load.bytes)) {
+        if let Err(error) = measure(&setups, options, load, &mut results).await {
+            failures.push(format!("the rest of {}: {error:#}", load.name));
+        }
+    }
+    failures.extend(results.iter_mut().flat_map(|results| results.failures.drain(..)));
+    let minio = results.get(1).map_or(&[][..], |results| &results.figures);
+    Ok(Comparison { disks: options.disks, rows: rows(&results[0].figures, minio), failures })
 }
 
-async fn measure(setup: &Setup, options: &DisksOptions, results: &mut Results) -> anyhow::Result<()> {
+/// The steps for which a server needs the disks to itself.
+async fn measure_alone(setup: &Setup, options: &DisksOptions, results: &mut Results) -> anyhow::Result<()> {
     if options.fill {
         let server = Server::start(setup).await?;
         results.add("room for one user, GiB", probes::room_gib(&server.endpoint).await?);
@@ -131,53 +149,59 @@ async fn measure(setup: &Setup, options: &DisksOptions, results: &mut Results) -
     if let Some(bytes) = options.rebuild.filter(|_| setup.product == Product::Onggi) {
         rebuild(&Server::start(setup).await?, bytes, options.seconds, results).await?;
     }
-    let server = Server::start(setup).await?;
-    let bytes_max = setup.free_bytes()? / PART_OF_FREE_SPACE;
+    Ok(())
+}
+
+/// Measures one load on new servers.
+async fn measure(setups: &[Setup], options: &DisksOptions, load: &Load, results: &mut [Results]) -> anyhow::Result<()> {
+    let servers = try_join_all(setups.iter().map(Server::start)).await?;
+    let bytes_max = setups[0].free_bytes()? / PART_OF_FREE_SPACE;
     let mut stored = Vec::new();
-    for load in &LOADS {
-        let (objects, puts) = StoredObjects::put(&server.endpoint, load.puts(options.seconds, bytes_max)).await?;
-        ensure!(puts.failures == 0, "PUTs of {} failed: {:?}", load.name, puts.failure_messages);
-        results.add_run(&format!("PUT {}", load.name), &puts);
-        let gets = objects.get(&server.endpoint).await?;
-        ensure!(gets.failures == 0, "GETs of {} failed: {:?}", load.name, gets.failure_messages);
-        results.add_run(&format!("GET {}", load.name), &gets);
+    let put = async |at: usize| {
+        let (objects, puts) = StoredObjects::put(&servers[at].endpoint, load.puts(options.seconds, bytes_max)).await?;
         stored.push(objects);
+        Ok(puts)
+    };
+    ensure!(in_turns(&format!("PUT {}", load.name), results, put).await? == 0, "PUTs failed");
+    // Each reads as many objects, so that as many reads are the first ones of their object.
+    stored.truncate(servers.len());
+    let count = stored.iter().map(StoredObjects::count).min().unwrap_or(0);
+    let get = async |at: usize| stored[at].get(&servers[at].endpoint, count, options.seconds).await;
+    ensure!(in_turns(&format!("GET {}", load.name), results, get).await? == 0, "GETs failed");
+    if !options.lose {
+        return Ok(());
     }
-    if options.lose {
-        lose(&server, &stored, |load| load.puts(options.seconds, bytes_max), results).await?;
+    servers.iter().try_for_each(Server::lose_disk)?;
+    let gaps = servers.iter().map(|server| probes::longest_gap(&server.endpoint, BUCKET, AFTERMATH));
+    for (gap, results) in try_join_all(gaps).await?.into_iter().zip(&mut *results) {
+        results.add(&format!("disk lost after {}: longest time without a PUT, ms", load.name), gap.as_secs_f64() * 1e3);
+    }
+    let seconds = options.seconds.min(DEGRADED_SECONDS_MAX);
+    let get = async |at: usize| stored[at].get(&servers[at].endpoint, count, seconds).await;
+    in_turns(&format!("disk lost: GET {}", load.name), results, get).await?;
+    let put = async |at: usize| Ok(StoredObjects::put(&servers[at].endpoint, load.puts(seconds, bytes_max)).await?.1);
+    in_turns(&format!("disk lost: PUT {}", load.name), results, put).await?;
+    for ((server, objects), results) in servers.iter().zip(&stored).zip(results) {
+        let whole = whole_percent(&server.endpoint, objects).await?;
+        results.add(&format!("disk lost: objects of {} read back whole, %", load.name), whole);
     }
     Ok(())
 }
 
-/// Takes a disk away and measures again. Requests may fail now, which is a result, too.
-async fn lose(
-    server: &Server,
-    stored: &[StoredObjects],
-    puts: impl Fn(&Load) -> LoadOptions,
-    results: &mut Results,
-) -> anyhow::Result<()> {
-    let lost = Instant::now();
-    server.lose_disk()?;
-    // A set, because its tasks end when it is dropped.
-    let mut repair = JoinSet::new();
-    if let Some(monitor) = server.monitor.clone() {
-        repair.spawn(monitor.repaired_after(lost));
+/// Runs `work` twice for each server, which it gets by its number. Returns the number of failed requests.
+async fn in_turns(
+    what: &str,
+    results: &mut [Results],
+    mut work: impl AsyncFnMut(usize) -> anyhow::Result<Report>,
+) -> anyhow::Result<u64> {
+    let mut runs: Vec<Vec<Report>> = results.iter().map(|_| Vec::new()).collect();
+    for at in (0..results.len()).chain((0..results.len()).rev()) {
+        // What the run before left to write must not slow this one down.
+        rustix::fs::sync();
+        runs[at].push(work(at).await.with_context(|| format!("{}: {what}", results[at].product.name()))?);
     }
-    let gap = probes::longest_gap(&server.endpoint, BUCKET, AFTERMATH).await?;
-    results.add("disk lost: longest time without a PUT, ms", gap.as_secs_f64() * 1000.0);
-    let mut failed = 0;
-    for (load, objects) in LOADS.iter().zip(stored) {
-        let get = objects.get(&server.endpoint).await;
-        failed += results.add_run_or_failure(&format!("disk lost: GET {}", load.name), get);
-        let put = StoredObjects::put(&server.endpoint, puts(load)).await.map(|(_, report)| report);
-        failed += results.add_run_or_failure(&format!("disk lost: PUT {}", load.name), put);
-    }
-    results.add("disk lost: failed requests", failed as f64);
-    results.add("disk lost: objects read back whole, %", whole_percent(&server.endpoint, stored).await?);
-    if let Some(repaired) = repair.join_next().await {
-        results.add("disk lost: all copies are back after, s", repaired??.as_secs_f64());
-    }
-    Ok(())
+    results.iter_mut().zip(&runs).for_each(|(results, runs)| results.add_runs(what, runs));
+    Ok(runs.iter().flatten().map(|run| run.failures).sum())
 }
 
 async fn rebuild(server: &Server, bytes: u64, seconds: f64, results: &mut Results) -> anyhow::Result<()> {
@@ -187,30 +211,25 @@ async fn rebuild(server: &Server, bytes: u64, seconds: f64, results: &mut Result
         let puts = LoadOptions { rate: Some(SMALL_PUTS_PER_SECOND), ..LOADS[0].puts(seconds, u64::MAX) };
         anyhow::Ok(StoredObjects::put(&server.endpoint, puts).await?.1)
     };
-    results.add_run("before a rebuild: PUT 4 KiB", &small().await?);
+    results.add_runs("before a rebuild: PUT 4 KiB", &[small().await?]);
     let mut before = monitor.stored_bytes().await?;
     let lost_bytes = before.pop().context("the server has no disk")?;
     server.lose_disk()?;
     monitor.wait_for_move().await?;
     let begun = Instant::now();
-    results.add_run("during a rebuild: PUT 4 KiB", &small().await?);
+    results.add_runs("during a rebuild: PUT 4 KiB", &[small().await?]);
     ensure!(monitor.is_moving().await?, "the rebuild was too short for the small writes: store more");
     let time = monitor.clone().repaired_after(begun).await?;
     let after: u64 = monitor.stored_bytes().await?.iter().take(before.len()).sum();
     results.add("rebuild: lost MiB", lost_bytes as f64 / f64::from(1 << 20));
     results.add("rebuild: s", time.as_secs_f64());
     results.add("rebuild: written per lost byte", (after - before.iter().sum::<u64>()) as f64 / lost_bytes as f64);
-    results.add("rebuild: objects read back whole, %", whole_percent(&server.endpoint, &[objects]).await?);
+    results.add("rebuild: objects read back whole, %", whole_percent(&server.endpoint, &objects).await?);
     Ok(())
 }
 
-async fn whole_percent(endpoint: &Endpoint, stored: &[StoredObjects]) -> anyhow::Result<f64> {
-    let (mut whole, mut all) = (0, 0);
-    for objects in stored {
-        whole += objects.count_whole(endpoint).await?;
-        all += objects.count();
-    }
-    Ok(whole as f64 / all as f64 * 100.0)
+async fn whole_percent(endpoint: &Endpoint, objects: &StoredObjects) -> anyhow::Result<f64> {
+    Ok(objects.count_whole(endpoint).await? as f64 / objects.count() as f64 * 100.0)
 }
 
 /// The measurements of one server.
@@ -226,31 +245,33 @@ struct Figure {
 }
 
 impl Results {
+    fn new(product: Product) -> Self {
+        Self { product, figures: Vec::new(), failures: Vec::new() }
+    }
+
     /// Also prints the figure at once, because the whole table takes from minutes to hours.
     fn add(&mut self, name: &str, value: f64) {
         eprintln!("{}: {name}: {value:.3}", self.product.name());
         self.figures.push(Figure { name: name.into(), value });
     }
 
-    fn add_run(&mut self, what: &str, run: &Report) {
-        self.add(&format!("{what}, per second"), run.operations_per_second());
-        if let Some(kind) = run.kinds.first() {
-            self.add(&format!("{what}, p50 ms"), kind.p50_ms);
-            self.add(&format!("{what}, p99 ms"), kind.p99_ms);
+    /// Adds the geometric means of these runs. After the loss of a disk, requests that fail are a result, too.
+    fn add_runs(&mut self, what: &str, runs: &[Report]) {
+        let mean = |figure: fn(&Report) -> Option<f64>| {
+            Some(runs.iter().map(figure).product::<Option<f64>>()?.powf(1.0 / runs.len() as f64))
+        };
+        let failures: u64 = runs.iter().map(|run| run.failures).sum();
+        let figures = [
+            ("per second", mean(|run| Some(run.operations_per_second()))),
+            ("p50 ms", mean(|run| Some(run.kinds.first()?.p50_ms))),
+            ("p99 ms", mean(|run| Some(run.kinds.first()?.p99_ms))),
+            ("failed requests", (failures > 0).then_some(failures as f64)),
+        ];
+        for (name, value) in figures.into_iter().filter_map(|(name, value)| Some((name, value?))) {
+            self.add(&format!("{what}, {name}"), value);
         }
-    }
-
-    /// Returns the number of failed requests. A run that was given up, because too many failed, has no figures.
-    fn add_run_or_failure(&mut self, what: &str, run: anyhow::Result<Report>) -> u64 {
-        match run {
-            Ok(run) => {
-                self.add_run(what, &run);
-                run.failures
-            }
-            Err(error) => {
-                self.fail(what, &error);
-                0
-            }
+        for message in runs.iter().flat_map(|run| &run.failure_messages) {
+            eprintln!("{}: {what}: {message}", self.product.name());
         }
     }
 

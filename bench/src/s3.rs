@@ -41,7 +41,7 @@ pub struct S3Options {
 }
 
 /// Options of the load, which `bench compare` uses for both servers.
-#[derive(clap::Args)]
+#[derive(Clone, clap::Args)]
 pub struct LoadOptions {
     #[arg(long, value_enum)]
     pub operation: workload::Kind,

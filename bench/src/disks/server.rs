@@ -137,11 +137,13 @@ pub struct Server {
 impl Server {
     /// Returns when the server answers and uses all disks.
     pub async fn start(setup: &Setup) -> anyhow::Result<Self> {
-        setup.dirs.iter().try_for_each(|dir| check_empty(dir))?;
         // The disks must not be busy with what the previous server left.
         rustix::fs::sync();
         let (s3, web) = (free_address()?, free_address()?);
         let data_dirs: Vec<PathBuf> = setup.dirs.iter().map(|dir| dir.join(setup.product.name())).collect();
+        for left in data_dirs.iter().flat_map(|data_dir| [data_dir.clone(), lost(data_dir)]) {
+            ensure!(left.symlink_metadata().is_err(), "{} is left from the server before", left.display());
+        }
         let home = TempDir::new()?;
         let log = File::create(home.path().join("log"))?;
         let mut command = setup.command(&data_dirs, &s3, &web)?;

@@ -13,6 +13,7 @@ use crate::s3::{LoadOptions, Report};
 
 pub struct StoredObjects {
     options: LoadOptions,
+    /// That of the PUTs.
     workload: Arc<Workload>,
 }
 
@@ -22,23 +23,23 @@ impl StoredObjects {
         let workload = Arc::new(Workload::new(&options));
         load::prepare(endpoint, &workload, options.concurrency).await?;
         let report = measure(endpoint, &workload, &options).await?;
-        let (workload, options) = (workload.gets(), LoadOptions { operation: Kind::Get, count: None, ..options });
-        Ok((Self { options, workload: Arc::new(workload) }, report))
+        Ok((Self { options: LoadOptions { operation: Kind::Get, count: None, ..options }, workload }, report))
     }
 
-    /// Measures GETs of random objects.
-    pub async fn get(&self, endpoint: &Endpoint) -> anyhow::Result<Report> {
-        ensure!(self.count() > 0, "no object was stored");
-        measure(endpoint, &self.workload, &self.options).await
+    /// Measures GETs of random objects among the first `objects`.
+    pub async fn get(&self, endpoint: &Endpoint, objects: u64, seconds: f64) -> anyhow::Result<Report> {
+        ensure!(self.count().min(objects) > 0, "no object was stored");
+        let options = LoadOptions { duration: seconds, ..self.options.clone() };
+        measure(endpoint, &Arc::new(self.workload.gets(objects)), &options).await
     }
 
     pub fn count(&self) -> u64 {
-        self.workload.objects
+        self.workload.stored()
     }
 
     /// Reads each object once and returns how many have all their bytes.
     pub async fn count_whole(&self, endpoint: &Endpoint) -> anyhow::Result<u64> {
-        load::count_whole(endpoint, &self.workload, self.options.concurrency).await
+        load::count_whole(endpoint, &Arc::new(self.workload.gets(u64::MAX)), self.options.concurrency).await
     }
 }
 

@@ -75,9 +75,9 @@ impl Workload {
         }
     }
 
-    /// Returns GETs of the objects that this run stored, which also compare every byte.
-    pub fn gets(&self) -> Self {
-        let stored = self.stored();
+    /// Returns GETs of the first objects that this run stored, which also compare every byte.
+    pub fn gets(&self, objects_max: u64) -> Self {
+        let stored = self.stored().min(objects_max);
         Self {
             kind: Kind::Get,
             bucket: self.bucket.clone(),
