@@ -17,7 +17,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 #[cfg(not(any(test, feature = "simulation")))]
 pub use blocking::{spawn_blocking, spawn_waiting, wait_for};
-pub use buffer::Buffer;
+pub use buffer::{BUFFER_BYTES, Buffer};
 pub(crate) use direct::READ_BYTES_MIN as DIRECT_READ_BYTES_MIN;
 pub use fs::ProcessLock;
 pub use fs::RealDisk;

@@ -6,13 +6,12 @@
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use onggi_storage_engine::env::Buffer;
+use onggi_storage_engine::env::{BUFFER_BYTES, Buffer};
 
 /// The low byte of the polynomial.
 const POLYNOMIAL: u8 = 0x1D;
-/// So much of each shard is computed at a time, which stays in the first cache of the processor.
-const BLOCK_BYTES: usize = 2048;
-const PIECE_BYTES_MAX: usize = 1 << 20;
+/// So much of both parity shards fits the vector registers of any processor.
+const REGISTERS_BYTES: usize = 64;
 
 /// The code of new large bodies, as the operator sets it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -73,18 +72,24 @@ pub fn encode(payload: &[Bytes], data: u8, parity: usize) -> Vec<Vec<Bytes>> {
     shards
 }
 
-/// Computes the parity shards block by block, so that each byte comes from memory once.
+/// Computes the parity shards in one pass, so that each byte comes from memory once.
 fn parity_of(shards: &[Vec<Bytes>], size: usize, has_second: bool) -> [Vec<Bytes>; 2] {
     let mut parity = [Vec::new(), Vec::new()];
     let mut unread: Vec<Unread<'_>> = shards.iter().rev().map(|shard| (&[][..], shard.iter())).collect();
     // Pieces of the same size all fit the buffers that are used again, without a small rest.
-    let piece_bytes = size.div_ceil(size.div_ceil(PIECE_BYTES_MAX).max(1)).max(1);
+    let piece_bytes = size.div_ceil(size.div_ceil(BUFFER_BYTES).max(1)).max(1);
     for start in (0..size).step_by(piece_bytes) {
         let bytes = piece_bytes.min(size - start);
         let (mut sum, mut weighted) = (Buffer::new(bytes), Buffer::new(if has_second { bytes } else { 0 }));
-        let mut weighted_blocks = weighted.chunks_mut(BLOCK_BYTES);
-        for sum in sum.chunks_mut(BLOCK_BYTES) {
-            next_block(&mut unread, sum, weighted_blocks.next().unwrap_or_default());
+        let mut at = 0;
+        while at < bytes {
+            let columns = next_columns(&mut unread, bytes - at);
+            let range = at..at + columns.first().map_or(bytes - at, |column| column.len());
+            at = range.end;
+            match weighted.get_mut(range.clone()) {
+                Some(weighted) => sums::<true>(&columns, &mut sum[range], weighted),
+                None => sums::<false>(&columns, &mut sum[range], &mut []),
+            }
         }
         parity[0].push(Bytes::from_owner(sum));
         parity[1].push(Bytes::from_owner(weighted));
@@ -92,26 +97,49 @@ fn parity_of(shards: &[Vec<Bytes>], size: usize, has_second: bool) -> [Vec<Bytes
     parity
 }
 
-/// The rest of a shard: of its current piece, and the later pieces.
+/// The rest of a shard: of its current piece, and the later pieces. None is empty.
 type Unread<'a> = (&'a [u8], std::slice::Iter<'a, Bytes>);
 
-/// `shards` begin with the last one. `weighted` is empty if it is not needed.
-fn next_block(shards: &mut [Unread<'_>], sum: &mut [u8], weighted: &mut [u8]) {
-    sum.fill(0);
-    weighted.fill(0);
-    for (piece, later) in shards {
-        double(weighted);
-        let mut at = 0;
-        while at < sum.len() {
-            if piece.is_empty() {
-                let Some(next) = later.next() else { break };
-                *piece = next;
-            }
-            let (now, rest) = piece.split_at(piece.len().min(sum.len() - at));
-            add(&mut sum[at..], now);
-            add(weighted.get_mut(at..).unwrap_or_default(), now);
-            (at, *piece) = (at + now.len(), rest);
+/// Takes the same number of bytes from each shard: as many as all have in one piece.
+fn next_columns<'a>(shards: &mut [Unread<'a>], bytes_max: usize) -> Vec<&'a [u8]> {
+    for (piece, later) in shards.iter_mut().filter(|(piece, _)| piece.is_empty()) {
+        *piece = later.next().map_or(&[][..], |next| next);
+    }
+    let bytes = shards.iter().map(|(piece, _)| piece.len()).fold(bytes_max, usize::min);
+    assert!(bytes > 0, "all shards have the same size");
+    shards.iter_mut().filter_map(|(piece, _)| piece.split_off(..bytes)).collect()
+}
+
+/// `shards` begin with the last one.
+fn sums<const HAS_WEIGHTED: bool>(shards: &[&[u8]], sum: &mut [u8], weighted: &mut [u8]) {
+    let whole = sum.len() / REGISTERS_BYTES * REGISTERS_BYTES;
+    for at in (0..whole).step_by(REGISTERS_BYTES) {
+        sums_at::<REGISTERS_BYTES, HAS_WEIGHTED>(shards, at, sum, weighted);
+    }
+    for at in whole..sum.len() {
+        sums_at::<1, HAS_WEIGHTED>(shards, at, sum, weighted);
+    }
+}
+
+#[inline]
+fn sums_at<const BYTES: usize, const HAS_WEIGHTED: bool>(
+    shards: &[&[u8]],
+    at: usize,
+    sum: &mut [u8],
+    weighted: &mut [u8],
+) {
+    let (mut first, mut second) = ([0; BYTES], [0; BYTES]);
+    for shard in shards {
+        let columns = &shard[at..at + BYTES];
+        add(&mut first, columns);
+        if HAS_WEIGHTED {
+            double(&mut second);
+            add(&mut second, columns);
         }
+    }
+    sum[at..at + BYTES].copy_from_slice(&first);
+    if HAS_WEIGHTED {
+        weighted[at..at + BYTES].copy_from_slice(&second);
     }
 }
 
@@ -126,17 +154,29 @@ pub fn restore(shards: &[(u8, Bytes)], data: u8, wanted: u8) -> Option<Bytes> {
     }
     // Horner's rule over the bits of the factors needs only sums and doubling, which are vector instructions.
     let bits = factors.iter().map(|factor| u8::BITS - factor.leading_zeros()).max()?;
-    for (number, block) in restored.chunks_mut(BLOCK_BYTES).enumerate() {
-        block.fill(0);
-        for bit in (0..bits).rev() {
-            if bit + 1 < bits {
-                double(block);
-            }
-            let with_bit = shards.iter().zip(&factors).filter(|(_, factor)| *factor >> bit & 1 == 1);
-            with_bit.for_each(|((_, shard), _)| add(block, &shard[number * BLOCK_BYTES..]));
-        }
-    }
+    let with_bit = |bit: u32| {
+        let shards = shards.iter().zip(&factors).filter(|(_, factor)| *factor >> bit & 1 == 1);
+        shards.map(|((_, shard), _)| &shard[..]).collect()
+    };
+    let terms: Vec<Vec<&[u8]>> = (0..bits).rev().map(with_bit).collect();
+    let (blocks, rest) = restored.as_chunks_mut::<REGISTERS_BYTES>();
+    let whole = blocks.len() * REGISTERS_BYTES;
+    (0..).step_by(REGISTERS_BYTES).zip(blocks).for_each(|(at, block)| *block = horner(&terms, at));
+    (whole..).zip(rest).for_each(|(at, byte)| [*byte] = horner(&terms, at));
     Some(Bytes::from_owner(restored))
+}
+
+/// Adds up the columns at `at` of the shards in `terms`, and doubles the sum before each term but the first.
+#[inline]
+fn horner<const BYTES: usize>(terms: &[Vec<&[u8]>], at: usize) -> [u8; BYTES] {
+    let mut sum = [0; BYTES];
+    for (number, shards) in terms.iter().enumerate() {
+        if number > 0 {
+            double(&mut sum);
+        }
+        shards.iter().for_each(|shard| add(&mut sum, &shard[at..at + BYTES]));
+    }
+    sum
 }
 
 /// Returns by what each of these shards is multiplied, so that the sum is the one that is wanted.
@@ -239,7 +279,7 @@ mod tests {
 
     #[test]
     fn shards_of_several_pieces_are_restored() {
-        let payload: Bytes = (0..3 * PIECE_BYTES_MAX + 8 * BLOCK_BYTES).map(|at| (at * at / 7) as u8).collect();
+        let payload: Bytes = (0..3 * BUFFER_BYTES + 250 * REGISTERS_BYTES).map(|at| (at * at / 7) as u8).collect();
         let shards: Vec<(u8, Bytes)> = (0..).zip(encode(&[payload], 3, 2).iter().map(|shard| joined(shard))).collect();
         for (wanted, shard) in &shards[..2] {
             assert_eq!(restore(&shards[2..], 3, *wanted).as_deref(), Some(&shard[..]));
@@ -248,7 +288,7 @@ mod tests {
 
     #[test]
     fn a_single_parity_shard_is_the_first_of_two() {
-        let payload: [Bytes; 1] = [(0..5 * BLOCK_BYTES + 1).map(|at| (at * at / 7) as u8).collect()];
+        let payload: [Bytes; 1] = [(0..150 * REGISTERS_BYTES + 1).map(|at| (at * at / 7) as u8).collect()];
         assert!(encode(&payload, 2, 1) == encode(&payload, 2, 2)[..3]);
     }
 

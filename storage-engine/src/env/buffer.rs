@@ -7,12 +7,12 @@ use std::sync::LazyLock;
 
 use parking_lot::Mutex;
 
-/// Size of the buffers that are kept; others are allocated each time. A piece of 1 MiB fits with its checksums and the
-/// rest of its first and last pages, or with the beginning of an encrypted segment.
-pub const BUFFER_BYTES: usize = (1 << 20) + (64 << 10);
+/// Size of the buffers that are kept; others are allocated each time. A third of a chunk of 4 MiB fits, which is a shard on
+/// five or six disks, with its checksums and the rest of its first and last pages.
+pub const BUFFER_BYTES: usize = (1 << 20) + (384 << 10);
 
 /// 96 MiB: enough for the readers of a node, and for the parity of several uploads.
-const KEPT: usize = 90;
+const KEPT: usize = 70;
 
 /// Direct I/O needs memory that begins at a page.
 pub const PAGE_BYTES: usize = 4096;
