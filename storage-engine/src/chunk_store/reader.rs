@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io::{self, IoSliceMut};
 use std::ops::Range;
 use std::sync::Mutex;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
@@ -34,30 +34,44 @@ pub enum Caching {
 /// Ranges that are remembered. They have up to 1 MiB each, so more of them would not fit the page cache anyway.
 const RECENT_READS_MAX: usize = 16 * 1024;
 
-/// A direct read of up to 1 MiB takes longer only on a disk that seeks, or that has more to do than it can.
+/// Direct reads of up to 1 MiB take longer on average only on a disk that seeks, or that has more to do than it can.
 const SLOW_READ: Duration = Duration::from_millis(5);
+
+/// Such a disk should deliver no byte twice, so its reads go through the page cache for so long. Then it is timed again.
+const SLOW_FOR: Duration = Duration::from_secs(60);
 
 /// From a fast disk, a range is cached after so many reads. The cache saves a quarter of a read's processor time, but to
 /// fill it takes that of one to five reads, and pushes other bytes out.
 const DIRECT_READS_MAX: u8 = 16;
 
-/// Counts the reads of recent ranges, by a hash. A range takes the slot of an earlier one. First chunks have slots of
-/// their own, so that many small bodies do not push out the large ones.
-pub struct RecentReads(Mutex<Vec<(u32, u8)>>);
+/// What decides whether a read of this disk goes through the page cache.
+pub struct RecentReads(Mutex<Reads>);
+
+struct Reads {
+    /// Counts the reads of recent ranges, by a hash. A range takes the slot of an earlier one. First chunks have slots of
+    /// their own, so that many small bodies do not push out the large ones.
+    counts: Vec<(u32, u8)>,
+    /// Moving average of the time of direct reads, so that a single late one does not make the disk slow.
+    direct_time: Duration,
+    slow_until: Option<Instant>,
+}
 
 impl Default for RecentReads {
     fn default() -> Self {
-        Self(Mutex::new(vec![(0, 0); 2 * RECENT_READS_MAX]))
+        let counts = vec![(0, 0); 2 * RECENT_READS_MAX];
+        Self(Mutex::new(Reads { counts, direct_time: Duration::ZERO, slow_until: None }))
     }
 }
 
 impl RecentReads {
-    /// Small ranges and the first chunk of a body are cached at once. Any other range is cached when it is read often, or
-    /// again after a slow read.
-    pub fn note(&self, chunk: ChunkId, range: &Range<u32>) -> Caching {
-        let least = if chunk.number() == 0 || range.len() < DIRECT_READ_BYTES_MIN { DIRECT_READS_MAX } else { 0 };
+    /// Small ranges, the first chunk of a body, and everything from a slow disk are cached at once. Any other range is cached
+    /// when it is read often.
+    pub fn note(&self, chunk: ChunkId, range: &Range<u32>, now: Instant) -> Caching {
         let (slot, tag) = slot_of(chunk, range.start);
-        let slot = &mut lock(&self.0)[slot];
+        let mut reads = lock(&self.0);
+        let is_kept = chunk.number() == 0 || range.len() < DIRECT_READ_BYTES_MIN || Some(now) < reads.slow_until;
+        let least = if is_kept { DIRECT_READS_MAX } else { 0 };
+        let slot = &mut reads.counts[slot];
         let before = if slot.0 == tag { slot.1.max(least) } else { least };
         *slot = (tag, before.saturating_add(1));
         match before {
@@ -67,10 +81,11 @@ impl RecentReads {
         }
     }
 
-    fn note_direct(&self, chunk: ChunkId, start: u32, took: Duration) {
-        if took >= SLOW_READ {
-            let (slot, tag) = slot_of(chunk, start);
-            lock(&self.0)[slot] = (tag, DIRECT_READS_MAX);
+    fn note_direct(&self, during: Range<Instant>) {
+        let mut reads = lock(&self.0);
+        reads.direct_time = (reads.direct_time * 7 + (during.end - during.start)) / 8;
+        if reads.direct_time >= SLOW_READ {
+            (reads.direct_time, reads.slow_until) = (SLOW_READ / 2, Some(during.end + SLOW_FOR));
         }
     }
 }
@@ -86,7 +101,7 @@ impl Store {
         let begun = self.environment.clock.now();
         let bytes = self.read_of_place(chunk, caching, |_| range.clone())?;
         if caching == Caching::Bypass {
-            self.recent_reads.note_direct(chunk, range.start, self.environment.clock.now() - begun);
+            self.recent_reads.note_direct(begun..self.environment.clock.now());
         }
         Ok(bytes)
     }
@@ -280,26 +295,42 @@ impl Quarantine {
 
 #[cfg(test)]
 mod tests {
+    use std::ops::Range;
+    use std::time::Instant;
+
     use super::Caching::{Bypass, Keep, Only};
-    use super::{DIRECT_READS_MAX, RECENT_READS_MAX, RecentReads, SLOW_READ};
-    use crate::id::{BlobId, OwnerKey};
+    use super::{DIRECT_READS_MAX, RECENT_READS_MAX, RecentReads, SLOW_FOR, SLOW_READ};
+    use crate::id::{BlobId, ChunkId, OwnerKey};
+
+    const PIECE: Range<u32> = 0..1 << 20;
+
+    fn chunk(number: u32) -> ChunkId {
+        BlobId::new(OwnerKey(1), 2, 3).chunk(number)
+    }
 
     #[test]
-    fn a_large_body_is_cached_when_it_is_read_often_or_again_from_a_slow_disk() {
-        let (reads, blob, piece) = (RecentReads::default(), BlobId::new(OwnerKey(1), 2, 3), 0..1 << 20);
-        let thrice = |number, range: &std::ops::Range<u32>| [(); 3].map(|()| reads.note(blob.chunk(number), range));
-        assert_eq!(thrice(0, &piece), [Keep, Only, Only], "the first chunk");
+    fn a_large_body_is_cached_when_it_is_read_often() {
+        let (reads, now) = (RecentReads::default(), Instant::now());
+        let thrice = |number, range: &Range<u32>| [(); 3].map(|()| reads.note(chunk(number), range, now));
+        assert_eq!(thrice(0, &PIECE), [Keep, Only, Only], "the first chunk");
         assert_eq!(thrice(2, &(0..4096)), [Keep, Only, Only], "a small range");
-        reads.note_direct(blob.chunk(1), 0, SLOW_READ / 2);
-        assert_eq!(thrice(1, &piece), [Bypass; 3]);
-        reads.note_direct(blob.chunk(1), 0, SLOW_READ);
-        assert_eq!(thrice(1, &piece), [Keep, Only, Only]);
-        let another = 1 << 20..2 << 20;
-        assert!((0..DIRECT_READS_MAX).all(|_| reads.note(blob.chunk(1), &another) == Bypass));
-        assert_eq!(thrice(1, &another), [Keep, Only, Only]);
-        assert!((0..300).all(|_| reads.note(blob.chunk(1), &another) == Only));
-        (3..20 * RECENT_READS_MAX as u32).for_each(|number| reads.note_direct(blob.chunk(number), 0, SLOW_READ));
-        assert_eq!(thrice(0, &piece), [Only; 3], "first chunks have their own slots");
-        assert_eq!(thrice(1, &piece), [Bypass; 3], "it was long ago");
+        assert!((0..DIRECT_READS_MAX).all(|_| reads.note(chunk(1), &PIECE, now) == Bypass));
+        assert_eq!(thrice(1, &PIECE), [Keep, Only, Only]);
+        assert!((0..300).all(|_| reads.note(chunk(1), &PIECE, now) == Only));
+        assert!((3..20 * RECENT_READS_MAX as u32).all(|number| reads.note(chunk(number), &PIECE, now) == Bypass));
+        assert_eq!(thrice(0, &PIECE), [Only; 3], "first chunks have their own slots");
+        assert_eq!(thrice(1, &PIECE), [Bypass; 3], "it was long ago");
+    }
+
+    #[test]
+    fn a_slow_disk_is_read_through_the_cache_for_a_while() {
+        let (reads, now) = (RecentReads::default(), Instant::now());
+        let time = |count, took| (0..count).for_each(|_| reads.note_direct(now..now + took));
+        time(100, SLOW_READ / 4);
+        time(1, 4 * SLOW_READ);
+        assert_eq!(reads.note(chunk(1), &PIECE, now), Bypass, "a single read was late");
+        time(3, 4 * SLOW_READ);
+        assert_eq!([1, 2, 2].map(|number| reads.note(chunk(number), &PIECE, now + SLOW_FOR / 2)), [Keep, Keep, Only]);
+        assert_eq!([2, 3].map(|number| reads.note(chunk(number), &PIECE, now + 2 * SLOW_FOR)), [Only, Bypass]);
     }
 }
