@@ -7,6 +7,7 @@ mod blob_changes;
 mod chunk_message;
 mod code;
 mod counters;
+mod decrypted;
 pub(crate) mod encryption;
 mod group_state;
 mod inbound;
@@ -43,10 +44,7 @@ mod test_replica;
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use encryption::{Encryption, Opener, stored_bytes};
-use futures::StreamExt;
-use futures::future::ready;
 use onggi_storage_engine::env::Environment;
 use open_blobs::OpenBlobs;
 use reader::ReadBudget;
@@ -215,17 +213,11 @@ impl DataClient {
             return reader::read(replicas, budget, content, bytes, range);
         };
         let of_key = if matches!(content, Content::Blob { .. }) { blob.lasting() } else { blob };
-        let Some(mut opener) = key.map(|key| Opener::new(key, of_key, bytes, range)) else {
+        let Some(opener) = key.map(|key| Opener::new(key, of_key, bytes, range)) else {
             return reader::failed(ErrorKind::Internal, "this node has no key for encrypted data".to_owned());
         };
         let stored = reader::read(replicas, budget, content, stored_bytes(blob, bytes), opener.stored_range());
-        let mut has_failed = false;
-        let plain = stored.scan((), move |(), piece| {
-            let plain = (!has_failed).then(|| opener.open(piece?));
-            has_failed = !matches!(plain, Some(Ok(_)));
-            ready(plain)
-        });
-        Box::pin(plain.filter(|piece| ready(!piece.as_ref().is_ok_and(Bytes::is_empty))))
+        decrypted::read(opener, stored)
     }
 }
 
