@@ -205,11 +205,26 @@ def test_the_trash_bin(dav):
     assert shown == [("g", "g", "6"), ("other", "f/other", "5"), ("a & b.txt", "f/a & b.txt", "5")]
     folder, other, file = items
     assert abs(int(items[file]["trashbin-deletion-time"]) - time.time()) < 600
-    assert (dav.ask("GET", file).content, dav.status("PROPFIND", folder, Depth="1")) == (b"first", 501)
+    assert dav.ask("GET", file).content == b"first"
     assert [dav.status("MOVE", file, Destination=to) for to in (f"{dav.url}/elsewhere", f"{bin}/restore/a", f"{bin}/restore/a")] == [403, 201, 404]
     assert dav.drive.get("/f/a & b.txt") == b"first"
     assert [dav.status("DELETE", other), dav.status("DELETE", other), list(listed(dav, f"{bin}/trash"))] == [204, 404, [folder]]
     assert dav.status("DELETE", f"{bin}/trash") == 204 and dav.drive.call("list_trash")["items"] == []
+
+
+def test_a_deleted_folder_is_opened(dav):
+    names = [f"{number:03} & co" for number in range(101)]
+    for name in names:
+        dav.drive.put(f"/g/sub/{name}", name.encode())
+    assert dav.status("DELETE", "/g") == 204
+    dav.drive.put(f"/g/sub/{names[0]}", b"a new file at the old place")
+    (folder,) = listed(dav, f"{dav.server.web}/remote.php/dav/trashbin/{dav.user.name}/trash")
+    (sub,) = listed(dav, folder)
+    files = listed(dav, sub)
+    assert [file["trashbin-original-location"] for file in files.values()] == [f"g/sub/{name}" for name in names]
+    first = next(iter(files))
+    assert (dav.ask("GET", first).content, dav.status("GET", f"{first}x"), dav.status("GET", f"{first}/x")) == (names[0].encode(), 404, 404)
+    assert (dav.status("DELETE", first), len(listed(dav, sub))) == (501, len(names))
 
 
 def test_versions(dav):

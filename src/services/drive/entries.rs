@@ -6,20 +6,21 @@ use onggi_cluster::metadata::bucket;
 use onggi_cluster::metadata::key::TreeSpace;
 use onggi_cluster::metadata::outcome::{EntryChanged, Outcome, Refusal};
 use onggi_cluster::metadata::tree::command::{At, AutoRename, TreeChange};
-use onggi_cluster::metadata::tree::query::{Found, OriginalsPage, Whereabouts};
+use onggi_cluster::metadata::tree::query::{Found, OriginalsPage, Route, Walk, WalkPage, Whereabouts};
 use onggi_cluster::metadata::tree::{self, EntryRecord, Totals, TrashRecord, TreePath};
 use onggi_cluster::metadata::view::MetadataView;
 
 use crate::observability::access;
 use crate::services::drive::DriveService;
 use crate::services::drive::actor::{Actor, Renaming};
+use crate::services::drive::name::path_text;
 use crate::services::drive::rewind::BRAKE;
 use crate::services::error::{Error, Result};
 
 /// Rows of a trash item that one command removes.
 const PURGE_ROWS: u32 = 1000;
 
-/// Trash items that are read at once while the trash is emptied.
+/// Items of the trash, or entries of a deleted folder, that are read at once.
 const TRASH_PAGE: usize = 100;
 
 /// A live entry and its path: `/A/b.txt`, and `/` for the root.
@@ -110,6 +111,22 @@ impl DriveService {
 
     pub async fn trash(&self, actor: &Actor, before: Option<u64>, limit: usize) -> Result<Vec<TrashRecord>> {
         self.read(actor, move |view, tree| tree::query::trash(view, tree, before, limit)).await
+    }
+
+    /// Returns what is at `path` in a deleted folder, as if it had been deleted by itself.
+    pub async fn inside_trashed(&self, actor: &Actor, item: TrashRecord, path: TreePath) -> Result<TrashRecord> {
+        let top = Found { route: Route::root(), name: item.name.clone(), record: item.entry.clone() };
+        let place = format!("{}{}", item.path, path_text(&path));
+        let found = self.read(actor, move |view, tree| tree::query::find_below(view, tree, top.clone(), &path)).await?;
+        let Found { route, name, record } = found.ok_or(Error::Refused(Refusal::NoSuchEntry))?;
+        Ok(TrashRecord { parent: route.folder(), name, path: place, entry: record, ..item })
+    }
+
+    /// Returns a page of what is directly in a deleted folder. `after` is the `next` of the page before.
+    pub async fn trashed_children(&self, actor: &Actor, item: &TrashRecord, after: Option<String>) -> Result<WalkPage> {
+        let (folder, prefix) = (item.entry.id, String::new());
+        let walk = Walk { folder, prefix, recursive: false, after, unchanged_since: None, limit: TRASH_PAGE };
+        self.read(actor, move |view, tree| tree::query::walk(view, tree, &walk)).await
     }
 
     /// Returns the number of an entry in the trash, if it was deleted itself and not with its folder.

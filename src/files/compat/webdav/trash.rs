@@ -1,5 +1,6 @@
 //! Nextcloud's trash bin: lists, reads, restores and purges the items of the drive's trash.
-//! An item is named `NAME.dNUMBER`, by its number in the trash. A deleted folder is one item, and cannot be opened.
+//! An item is named `NAME.dNUMBER`, by its number in the trash. A deleted folder is one item: what is in it can be read, but
+//! is restored or purged only with it.
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
@@ -7,7 +8,8 @@ use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt, stream};
 use http::header::{ACCEPT_RANGES, CACHE_CONTROL, CONTENT_LENGTH};
 use http::{HeaderValue, StatusCode};
-use onggi_cluster::metadata::tree::{EntryKind, TrashRecord};
+use onggi_cluster::metadata::tree::query::Walked;
+use onggi_cluster::metadata::tree::{EntryKind, EntryName, TrashRecord};
 
 use crate::files::compat::webdav::document::DAV;
 use crate::files::compat::webdav::listing::{self, Row};
@@ -24,7 +26,6 @@ use crate::services::drive::whole_folder::FixedFile;
 use crate::services::{self, Error};
 
 const PAGE: usize = 200;
-const NO_CONTENTS: &str = "a deleted folder cannot be opened: restore it first";
 
 pub async fn answer(asked: &Asked<'_>, names: &[String], body: Body) -> Result<Response> {
     let (drive, actor, method) = (asked.drive, &asked.actor, asked.head.method.as_str());
@@ -35,11 +36,16 @@ pub async fn answer(asked: &Asked<'_>, names: &[String], body: Body) -> Result<R
         }
         ([], _) => return Err(not_allowed("the trash takes PROPFIND and DELETE")),
         ([name], _) => item(asked, name).await?,
-        _ => return Err(not_implemented(NO_CONTENTS)),
+        (_, "MOVE" | "DELETE") => {
+            return Err(not_implemented("a deleted folder is restored or purged only as a whole"));
+        }
+        ([name, below @ ..], _) => {
+            let path = below.iter().map(|name| name::entry_name(name).ok()).collect::<Option<_>>();
+            drive.inside_trashed(actor, item(asked, name).await?, path.ok_or_else(gone)?).await?
+        }
     };
     match method {
-        "PROPFIND" if item.entry.is_folder() && asked.header("depth") != Some("0") => Err(not_implemented(NO_CONTENTS)),
-        "PROPFIND" => listing::answer(asked, body, row(String::new(), &item), listing::all(Vec::new())).await,
+        "PROPFIND" => listing::answer(asked, body, row(String::new(), &item), rows_inside(asked, item.clone())).await,
         "GET" | "HEAD" => get(asked, &item).await,
         "MOVE" => restore(asked, &item).await,
         "DELETE" => Ok(drive.purge(actor, item.seq).await.map(|()| StatusCode::NO_CONTENT.into_response())?),
@@ -51,8 +57,11 @@ fn name_of(item: &TrashRecord) -> String {
     format!("{}.d{}", item.name.name, item.seq)
 }
 
+fn gone() -> DriveError {
+    DriveError::not_found("this is not in the trash")
+}
+
 async fn item(asked: &Asked<'_>, name: &str) -> Result<TrashRecord> {
-    let gone = || DriveError::not_found("this is not in the trash");
     let seq = name.rsplit_once(".d").and_then(|(_, seq)| seq.parse::<u64>().ok()).ok_or_else(gone)?;
     let found = asked.drive.trash(&asked.actor, Some(seq.saturating_add(1)), 1).await?.pop();
     found.filter(|item| name_of(item) == name).ok_or_else(gone)
@@ -65,6 +74,22 @@ fn rows(asked: &Asked<'_>) -> BoxStream<'static, services::Result<Row>> {
         let Some(last) = items.last().map(|item| item.seq) else { return Ok::<_, Error>(None) };
         let rows = items.iter().filter(|item| !item.purging).map(|item| row(name_of(item), item)).collect();
         Ok(Some((listing::all(rows), (drive, actor, Some(last)))))
+    });
+    pages.try_flatten().boxed()
+}
+
+fn rows_inside(asked: &Asked<'_>, item: TrashRecord) -> BoxStream<'static, services::Result<Row>> {
+    let first = item.entry.is_folder().then(|| (asked.drive.clone(), asked.actor.clone(), item, None));
+    let pages = stream::try_unfold(first, |next| async move {
+        let Some((drive, actor, item, after)) = next else { return Ok::<_, Error>(None) };
+        let page = drive.trashed_children(&actor, &item, after).await?;
+        let inside = |Walked { path: name, record }| {
+            let (path, own_name) =
+                (format!("{}/{name}", item.path), EntryName { key: name::folded(&name), name: name.clone() });
+            row(name, &TrashRecord { parent: item.entry.id, name: own_name, path, entry: record, ..item.clone() })
+        };
+        let rows = page.entries.into_iter().map(inside).collect();
+        Ok(Some((listing::all(rows), page.next.map(|after| (drive, actor, item, Some(after))))))
     });
     pages.try_flatten().boxed()
 }
@@ -89,7 +114,7 @@ fn row(name: String, item: &TrashRecord) -> Row {
 }
 
 async fn get(asked: &Asked<'_>, item: &TrashRecord) -> Result<Response> {
-    let file = FixedFile::of(&item.entry).ok_or_else(|| not_implemented(NO_CONTENTS))?;
+    let file = FixedFile::of(&item.entry).ok_or_else(|| not_allowed("a deleted folder is listed with PROPFIND"))?;
     let mut response = Response::new(Body::from_stream(asked.drive.read_fixed(&asked.actor, file).await?));
     download::restrict(&mut response, &item.name.name, None);
     let headers = response.headers_mut();
