@@ -131,7 +131,7 @@ impl ChunkStore {
 
     /// Returns payload bytes of a range of a chunk, all verified. What is cached is read by this thread, at once.
     pub async fn read(&self, chunk: ChunkId, range: Range<u32>) -> Result<Bytes> {
-        let caching = match self.store.recent_reads.note(chunk, &range, self.store.environment.clock.now()) {
+        let caching = match self.store.recent_reads.note(chunk, &range, self.store.environment.clock.unix_ms()) {
             Caching::Only => match self.store.read_cached(chunk, range.clone()) {
                 Some(bytes) => return Ok(bytes),
                 None => Caching::Keep,

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io::{self, IoSliceMut};
 use std::ops::Range;
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -38,7 +38,7 @@ const RECENT_READS_MAX: usize = 16 * 1024;
 const SLOW_READ: Duration = Duration::from_millis(5);
 
 /// Such a disk should deliver no byte twice, so its reads go through the page cache for so long. Then it is timed again.
-const SLOW_FOR: Duration = Duration::from_secs(60);
+const SLOW_FOR_MS: u64 = 60_000;
 
 /// From a fast disk, a range is cached after so many reads. The cache saves a quarter of a read's processor time, but to
 /// fill it takes that of one to five reads, and pushes other bytes out.
@@ -53,23 +53,25 @@ struct Reads {
     counts: Vec<(u32, u8)>,
     /// Moving average of the time of direct reads, so that a single late one does not make the disk slow.
     direct_time: Duration,
-    slow_until: Option<Instant>,
+    /// When the disk was last found slow, by the wall clock, which may be set back.
+    slow_at_ms: Option<u64>,
 }
 
 impl Default for RecentReads {
     fn default() -> Self {
         let counts = vec![(0, 0); 2 * RECENT_READS_MAX];
-        Self(Mutex::new(Reads { counts, direct_time: Duration::ZERO, slow_until: None }))
+        Self(Mutex::new(Reads { counts, direct_time: Duration::ZERO, slow_at_ms: None }))
     }
 }
 
 impl RecentReads {
     /// Small ranges, the first chunk of a body, and everything from a slow disk are cached at once. Any other range is cached
     /// when it is read often.
-    pub fn note(&self, chunk: ChunkId, range: &Range<u32>, now: Instant) -> Caching {
+    pub fn note(&self, chunk: ChunkId, range: &Range<u32>, now_ms: u64) -> Caching {
         let (slot, tag) = slot_of(chunk, range.start);
         let mut reads = lock(&self.0);
-        let is_kept = chunk.number() == 0 || range.len() < DIRECT_READ_BYTES_MIN || Some(now) < reads.slow_until;
+        let is_slow = reads.slow_at_ms.is_some_and(|at_ms| now_ms.abs_diff(at_ms) < SLOW_FOR_MS);
+        let is_kept = chunk.number() == 0 || range.len() < DIRECT_READ_BYTES_MIN || is_slow;
         let least = if is_kept { DIRECT_READS_MAX } else { 0 };
         let slot = &mut reads.counts[slot];
         let before = if slot.0 == tag { slot.1.max(least) } else { least };
@@ -81,11 +83,11 @@ impl RecentReads {
         }
     }
 
-    fn note_direct(&self, during: Range<Instant>) {
+    fn note_direct(&self, took: Duration, now_ms: u64) {
         let mut reads = lock(&self.0);
-        reads.direct_time = (reads.direct_time * 7 + (during.end - during.start)) / 8;
+        reads.direct_time = (reads.direct_time * 7 + took) / 8;
         if reads.direct_time >= SLOW_READ {
-            (reads.direct_time, reads.slow_until) = (SLOW_READ / 2, Some(during.end + SLOW_FOR));
+            (reads.direct_time, reads.slow_at_ms) = (SLOW_READ / 2, Some(now_ms));
         }
     }
 }
@@ -98,10 +100,11 @@ fn slot_of(chunk: ChunkId, start: u32) -> (usize, u32) {
 impl Store {
     /// `caching` is not `Only`.
     pub fn read_with(&self, chunk: ChunkId, range: Range<u32>, caching: Caching) -> Result<Bytes> {
-        let begun = self.environment.clock.now();
+        let clock = &self.environment.clock;
+        let begun = clock.now();
         let bytes = self.read_of_place(chunk, caching, |_| range.clone())?;
         if caching == Caching::Bypass {
-            self.recent_reads.note_direct(begun..self.environment.clock.now());
+            self.recent_reads.note_direct(clock.now() - begun, clock.unix_ms());
         }
         Ok(bytes)
     }
@@ -296,10 +299,9 @@ impl Quarantine {
 #[cfg(test)]
 mod tests {
     use std::ops::Range;
-    use std::time::Instant;
 
     use super::Caching::{Bypass, Keep, Only};
-    use super::{DIRECT_READS_MAX, RECENT_READS_MAX, RecentReads, SLOW_FOR, SLOW_READ};
+    use super::{DIRECT_READS_MAX, RECENT_READS_MAX, RecentReads, SLOW_FOR_MS, SLOW_READ};
     use crate::id::{BlobId, ChunkId, OwnerKey};
 
     const PIECE: Range<u32> = 0..1 << 20;
@@ -310,7 +312,7 @@ mod tests {
 
     #[test]
     fn a_large_body_is_cached_when_it_is_read_often() {
-        let (reads, now) = (RecentReads::default(), Instant::now());
+        let (reads, now) = (RecentReads::default(), 1_790_000_000_000);
         let thrice = |number, range: &Range<u32>| [(); 3].map(|()| reads.note(chunk(number), range, now));
         assert_eq!(thrice(0, &PIECE), [Keep, Only, Only], "the first chunk");
         assert_eq!(thrice(2, &(0..4096)), [Keep, Only, Only], "a small range");
@@ -324,13 +326,16 @@ mod tests {
 
     #[test]
     fn a_slow_disk_is_read_through_the_cache_for_a_while() {
-        let (reads, now) = (RecentReads::default(), Instant::now());
-        let time = |count, took| (0..count).for_each(|_| reads.note_direct(now..now + took));
+        let (reads, now) = (RecentReads::default(), 1_790_000_000_000);
+        let time = |count, took| (0..count).for_each(|_| reads.note_direct(took, now));
         time(100, SLOW_READ / 4);
         time(1, 4 * SLOW_READ);
         assert_eq!(reads.note(chunk(1), &PIECE, now), Bypass, "a single read was late");
         time(3, 4 * SLOW_READ);
-        assert_eq!([1, 2, 2].map(|number| reads.note(chunk(number), &PIECE, now + SLOW_FOR / 2)), [Keep, Keep, Only]);
-        assert_eq!([2, 3].map(|number| reads.note(chunk(number), &PIECE, now + 2 * SLOW_FOR)), [Only, Bypass]);
+        assert_eq!(
+            [1, 2, 2].map(|number| reads.note(chunk(number), &PIECE, now + SLOW_FOR_MS / 2)),
+            [Keep, Keep, Only]
+        );
+        assert_eq!([2, 3].map(|number| reads.note(chunk(number), &PIECE, now + 2 * SLOW_FOR_MS)), [Only, Bypass]);
     }
 }
