@@ -5,7 +5,8 @@ import { program } from './program.mjs'
 import { stage } from './stage.mjs'
 
 const COUNT = 50_000
-const BATCH = 1000
+// A request has 30 seconds, and waits for those of the other lanes.
+const BATCH = 250
 const LANES = 4
 const ROWS_MAX = 60
 
