@@ -163,8 +163,10 @@ async fn measure(setups: &[Setup], options: &DisksOptions, load: &Load, results:
         Ok(puts)
     };
     ensure!(in_turns(&format!("PUT {}", load.name), results, put).await? == 0, "PUTs failed");
+    let mut unread = stored.split_off(servers.len());
+    unread.reverse();
+    first_gets(&servers, &unread, load, results).await?;
     // Each reads as many objects, so that as many reads are the first ones of their object.
-    stored.truncate(servers.len());
     let count = stored.iter().map(StoredObjects::count).min().unwrap_or(0);
     let get = async |at: usize| stored[at].get(&servers[at].endpoint, count, options.seconds).await;
     ensure!(in_turns(&format!("GET {}", load.name), results, get).await? == 0, "GETs failed");
@@ -185,6 +187,24 @@ async fn measure(setups: &[Setup], options: &DisksOptions, load: &Load, results:
         let whole = whole_percent(&server.endpoint, objects).await?;
         results.add(&format!("disk lost: objects of {} read back whole, %", load.name), whole);
     }
+    Ok(())
+}
+
+/// Reads objects that nobody has read yet, each once: one half in each run. Large ones come from the disks.
+async fn first_gets(
+    servers: &[Server],
+    unread: &[StoredObjects],
+    load: &Load,
+    results: &mut [Results],
+) -> anyhow::Result<()> {
+    let half = unread.iter().map(StoredObjects::count).min().unwrap_or(0) / 2;
+    ensure!(half > 0, "too few objects were stored: raise --seconds");
+    let mut read = vec![0; servers.len()];
+    let get = async |at: usize| {
+        read[at] += half;
+        unread[at].get_once(&servers[at].endpoint, read[at] - half..read[at]).await
+    };
+    ensure!(in_turns(&format!("first GET {}", load.name), results, get).await? == 0, "GETs failed");
     Ok(())
 }
 

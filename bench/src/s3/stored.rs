@@ -1,6 +1,7 @@
 //! Objects that a run of PUTs stored, for runs that read them, also after a fault.
 //! Invariant: every byte that is read is compared with what was stored.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use anyhow::ensure;
@@ -31,6 +32,11 @@ impl StoredObjects {
         ensure!(self.count().min(objects) > 0, "no object was stored");
         let options = LoadOptions { duration: seconds, ..self.options.clone() };
         measure(endpoint, &Arc::new(self.workload.gets(objects)), &options).await
+    }
+
+    /// Measures one GET of each of these objects, or of as many as the time allows.
+    pub async fn get_once(&self, endpoint: &Endpoint, objects: Range<u64>) -> anyhow::Result<Report> {
+        measure(endpoint, &Arc::new(self.workload.first_gets(objects)), &self.options).await
     }
 
     pub fn count(&self) -> u64 {

@@ -2,6 +2,7 @@
 //! Owns: keys, payloads, requests.
 //! Does not own: when an operation starts and how long it takes (`load`).
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context, bail, ensure};
@@ -42,7 +43,9 @@ pub struct Workload {
     run: String,
     /// Number of the next object to store. Prepared objects have the first numbers.
     next_put: AtomicU64,
-    next_delete: AtomicU64,
+    /// Number of the next prepared object, if each is taken once: to be deleted, or for its first read.
+    next_once: AtomicU64,
+    reads_once: bool,
 }
 
 /// A finished operation, and the bytes of objects that it transferred.
@@ -71,7 +74,8 @@ impl Workload {
             payload: payload.into(),
             run: format!("{:08x}", rand::rng().random::<u32>()),
             next_put: AtomicU64::new(objects),
-            next_delete: AtomicU64::new(0),
+            next_once: AtomicU64::new(0),
+            reads_once: false,
         }
     }
 
@@ -86,12 +90,21 @@ impl Workload {
             payload: self.payload.clone(),
             run: self.run.clone(),
             next_put: AtomicU64::new(stored),
-            next_delete: AtomicU64::new(0),
+            next_once: AtomicU64::new(0),
             ..*self
         }
     }
 
-    /// Runs one operation. Returns `None` when no object is left to delete.
+    /// Like `gets`, but reads each of these objects once.
+    pub fn first_gets(&self, objects: Range<u64>) -> Self {
+        Self { next_once: AtomicU64::new(objects.start), reads_once: true, ..self.gets(objects.end) }
+    }
+
+    fn take_once(&self) -> Option<u64> {
+        Some(self.next_once.fetch_add(1, Ordering::Relaxed)).filter(|number| *number < self.objects)
+    }
+
+    /// Runs one operation. Returns `None` when no object is left to delete, or to read once.
     pub async fn once(&self, client: &mut Client, random: &mut SmallRng) -> anyhow::Result<Option<Done>> {
         let kind = match self.kind {
             Kind::Mixed => match random.random_range(0..100) {
@@ -110,6 +123,10 @@ impl Workload {
                 self.size
             }
             Kind::Multipart => self.multipart(client, self.next_put.fetch_add(1, Ordering::Relaxed)).await?,
+            Kind::Get if self.reads_once => match self.take_once() {
+                Some(number) => self.get(client, number).await?,
+                None => return Ok(None),
+            },
             Kind::Get => self.get(client, known(random)).await?,
             Kind::Head => {
                 self.head(client, known(random)).await?;
@@ -125,10 +142,7 @@ impl Workload {
                 0
             }
             Kind::Delete => {
-                let number = self.next_delete.fetch_add(1, Ordering::Relaxed);
-                if number >= self.objects {
-                    return Ok(None);
-                }
+                let Some(number) = self.take_once() else { return Ok(None) };
                 self.delete(client, number).await?;
                 0
             }
