@@ -7,7 +7,6 @@ mod blob_changes;
 mod chunk_message;
 mod code;
 mod counters;
-mod decrypted;
 pub(crate) mod encryption;
 mod group_state;
 mod inbound;
@@ -45,8 +44,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use encryption::{Encryption, Opener, stored_bytes};
+use futures::TryStreamExt;
 use onggi_storage_engine::env::Environment;
 use open_blobs::OpenBlobs;
+use reader::Piece;
 use reader::ReadBudget;
 use replica_reads::ReplicaReads;
 use writer::Destination;
@@ -189,7 +190,8 @@ impl DataClient {
     /// Like `read`, but does not decrypt: `range` is one of the stored bytes.
     pub(crate) fn read_stored(&self, blob: BlobId, bytes: u64, chunk_bytes: u32, range: Range<u64>) -> ContentStream {
         let content = Content::Blob { blob, chunk_bytes };
-        reader::read(&self.inner.replicas, &self.inner.budget, &content, stored_bytes(blob, bytes), range)
+        let stored = reader::read(&self.inner.replicas, &self.inner.budget, &content, stored_bytes(blob, bytes), range);
+        Box::pin(stored.map_ok(Piece::into_bytes))
     }
 
     /// Fails if no disk takes a new body of this owner at the moment.
@@ -210,14 +212,14 @@ impl DataClient {
         let DataClientParts { replicas, budget, .. } = &*self.inner;
         let is_valid = !range.is_empty() && range.end <= bytes;
         let Some(blob) = content_blob(content).filter(|blob| blob.is_encrypted() && is_valid) else {
-            return reader::read(replicas, budget, content, bytes, range);
+            return Box::pin(reader::read(replicas, budget, content, bytes, range).map_ok(Piece::into_bytes));
         };
         let of_key = if matches!(content, Content::Blob { .. }) { blob.lasting() } else { blob };
         let Some(opener) = key.map(|key| Opener::new(key, of_key, bytes, range)) else {
             return reader::failed(ErrorKind::Internal, "this node has no key for encrypted data".to_owned());
         };
         let stored = reader::read(replicas, budget, content, stored_bytes(blob, bytes), opener.stored_range());
-        decrypted::read(opener, stored)
+        opener.open_all(stored)
     }
 }
 

@@ -9,13 +9,16 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::ops::Range;
 
+use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use bytes::Bytes;
+use futures::future::ready;
+use futures::{TryStreamExt, stream};
 use hmac::{Hmac, KeyInit, Mac};
 use onggi_storage_engine::env::Buffer;
 use onggi_storage_engine::format::Level;
-use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use sha2::Sha256;
 
+use crate::data::reader::{ContentStream, Piece, PieceStream};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format_level::FormatLevel;
 use crate::id::BlobId;
@@ -184,36 +187,47 @@ impl Opener {
         Self { key: key.of_blob(blob), bytes, segment: range.start / SEGMENT_BYTES, range, partial: Vec::new() }
     }
 
-    /// Returns the stored bytes that `open` must get, in order.
+    /// Returns the stored bytes that `open_all` must get, in order.
     pub fn stored_range(&self) -> Range<u64> {
         let start = self.range.start / SEGMENT_BYTES * SEGMENT_BYTES;
         sealed_bytes(start)..sealed_bytes(self.range.end.next_multiple_of(SEGMENT_BYTES).min(self.bytes))
     }
 
+    /// Returns the plain bytes, which end after an error. They take over the permits of the stored ones, whose buffer is used
+    /// for the next piece while it is still in the processor's cache. Another thread would lose that, and gains nothing.
+    pub(super) fn open_all(self, stored: PieceStream) -> ContentStream {
+        let plain = stream::try_unfold((self, stored), async |(mut opener, mut stored)| {
+            let Some(Piece { bytes, permit }) = stored.try_next().await? else { return Ok(None) };
+            Ok(Some((Piece { bytes: opener.open(&bytes)?, permit }.into_bytes(), (opener, stored))))
+        });
+        Box::pin(plain.try_filter(|piece| ready(!piece.is_empty())))
+    }
+
     /// Returns the plain bytes of the range in the segments that end in this piece, which may be none.
-    pub fn open(&mut self, piece: Bytes) -> Result<Bytes> {
+    fn open(&mut self, mut piece: &[u8]) -> Result<Bytes> {
         let first = self.segment * SEGMENT_BYTES;
-        let (mut plain, mut opened, mut rest) = (Buffer::new(self.partial.len() + piece.len()), 0, &piece[..]);
-        let mut filled = self.partial.len();
-        plain[..filled].copy_from_slice(&self.partial);
-        while !rest.is_empty() {
+        let (mut plain, mut opened) = (Buffer::new(self.partial.len() + piece.len()), 0);
+        while !piece.is_empty() {
             let left = self.bytes.saturating_sub(self.segment * SEGMENT_BYTES);
-            let end = opened + (left.min(SEGMENT_BYTES) + TAG_BYTES) as usize;
-            let (now, later) = rest.split_at(rest.len().min(end - filled));
-            plain[filled..][..now.len()].copy_from_slice(now);
-            (filled, rest) = (filled + now.len(), later);
-            if filled == end {
-                let nonce = nonce(self.segment, left <= SEGMENT_BYTES);
-                let segment = self.key.open_in_place(nonce, Aad::empty(), &mut plain[opened..end]);
-                opened += segment.map_err(|_| forged(self.segment))?.len();
-                filled = opened;
-                self.segment += 1;
+            let bytes = left.min(SEGMENT_BYTES) as usize;
+            let sealed_bytes = bytes + TAG_BYTES as usize;
+            let mut sealed;
+            (sealed, piece) = piece.split_at(piece.len().min(sealed_bytes - self.partial.len()));
+            if sealed.len() < sealed_bytes {
+                self.partial.extend_from_slice(sealed);
+                sealed = &self.partial;
+            }
+            if sealed.len() == sealed_bytes {
+                let (nonce, (text, tag)) = (nonce(self.segment, left <= SEGMENT_BYTES), sealed.split_at(bytes));
+                let open = self.key.open_separate_gather(nonce, Aad::empty(), text, tag, &mut plain[opened..][..bytes]);
+                open.map_err(|_| forged(self.segment))?;
+                // A slow reader would keep this memory while it waits.
+                self.partial = Vec::new();
+                (opened, self.segment) = (opened + bytes, self.segment + 1);
             }
         }
-        self.partial.clear();
-        self.partial.extend_from_slice(&plain[opened..filled]);
         let at = |offset: u64| offset.saturating_sub(first).min(opened as u64) as usize;
-        Ok(Bytes::from_owner(Opened { plain, _stored: piece }).slice(at(self.range.start)..at(self.range.end)))
+        Ok(Bytes::from_owner(plain).slice(at(self.range.start)..at(self.range.end)))
     }
 }
 
@@ -222,21 +236,13 @@ fn forged(segment: u64) -> Error {
     Error::new(ErrorKind::Corrupt, context)
 }
 
-/// Plain bytes that keep their stored piece, and with it its share of the memory that readers may use.
-struct Opened {
-    plain: Buffer,
-    _stored: Bytes,
-}
-
-impl AsRef<[u8]> for Opened {
-    fn as_ref(&self) -> &[u8] {
-        &self.plain
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use futures::StreamExt;
     use proptest::prelude::*;
+    use tokio::sync::Semaphore;
 
     use super::*;
     use crate::id::{OwnerKey, VolumeId};
@@ -270,7 +276,7 @@ mod tests {
     fn open(mut opener: Opener, sealed: &[u8], piece_bytes: usize) -> Result<Vec<u8>> {
         let stored = opener.stored_range();
         let pieces = sealed[stored.start as usize..stored.end as usize].chunks(piece_bytes);
-        Ok(pieces.map(|piece| opener.open(Bytes::copy_from_slice(piece))).collect::<Result<Vec<_>>>()?.concat())
+        Ok(pieces.map(|piece| opener.open(piece)).collect::<Result<Vec<_>>>()?.concat())
     }
 
     /// Near the ends of segments, or anywhere.
@@ -321,6 +327,36 @@ mod tests {
         }
         assert_eq!(whole(key(), blob(6), &sealed), Err(ErrorKind::Corrupt));
         assert_eq!(whole(DataKey::derive(&[8; 32]), blob(5), &sealed), Err(ErrorKind::Corrupt));
+    }
+
+    /// Returns what is read of three segments if `change` gets their stored pieces first. No segment ends in the first one.
+    async fn read_changed(permits: &Arc<Semaphore>, change: fn(&mut [Result<Bytes>])) -> Vec<Result<Bytes>> {
+        let (mut sealed, bytes) = (Bytes::from(seal(key(), blob(5), &body(3 * SEGMENT), BLOCK)), 3 * SEGMENT_BYTES);
+        let mut pieces = [100, BLOCK - 100, BLOCK, BLOCK].map(|bytes| Ok(sealed.split_to(bytes)));
+        change(&mut pieces);
+        let pieces = pieces.map(|bytes| Ok(Piece { bytes: bytes?, permit: permits.clone().try_acquire_owned().ok() }));
+        Opener::new(&key(), blob(5), bytes, 0..bytes).open_all(Box::pin(stream::iter(pieces))).collect().await
+    }
+
+    #[tokio::test]
+    async fn plain_pieces_have_the_permits_of_the_stored_ones() {
+        let permits = Arc::new(Semaphore::new(4));
+        let read: Vec<Bytes> = read_changed(&permits, |_| {}).await.into_iter().flatten().collect();
+        assert!(read.iter().eq(body(3 * SEGMENT).chunks(SEGMENT)));
+        assert_eq!(permits.available_permits(), 1);
+        drop(read);
+        assert_eq!(permits.available_permits(), 4);
+    }
+
+    #[tokio::test]
+    async fn an_error_comes_after_the_pieces_before_it_and_ends_the_stream() {
+        let permits = Arc::new(Semaphore::new(0));
+        let forged = read_changed(&permits, |pieces| pieces[2] = Ok(vec![0; BLOCK].into())).await;
+        let failed = read_changed(&permits, |pieces| pieces[2] = Err(Error::new(ErrorKind::Unavailable, "no"))).await;
+        for (read, kind) in [(forged, ErrorKind::Corrupt), (failed, ErrorKind::Unavailable)] {
+            let read: Vec<_> = read.into_iter().map(|piece| piece.map_err(|error| error.kind())).collect();
+            assert!(read == [Ok(Bytes::from(body(SEGMENT))), Err(kind)], "{kind:?}");
+        }
     }
 
     /// Fixed, because stored objects depend on it. The bytes were computed with Python's `cryptography`.

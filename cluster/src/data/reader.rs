@@ -6,31 +6,35 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
-use futures::stream::{self, FuturesUnordered};
-use futures::{FutureExt, Stream, StreamExt};
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt, Stream, TryFutureExt};
+use onggi_storage_engine::env::BUFFER_BYTES;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::data::code;
 use crate::data::replica_reads::ReplicaReads;
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::{BlobId, ChunkId, NodeId};
+use crate::id::{BlobId, ChunkId};
 use crate::metadata::object::Content;
 
 pub type ContentStream = Pin<Box<dyn Stream<Item = Result<Bytes>> + Send>>;
 
+pub(super) type PieceStream = BoxStream<'static, Result<Piece>>;
+
 /// Size of a large piece, which needs few switches between threads per byte. Needs a permit.
-const PIECE_BYTES: u64 = 1024 * 1024;
+const PIECE_BYTES: u32 = 1024 * 1024;
+
+/// A shard up to this size, a third of a chunk of 4 MiB, is one piece. Its rest would take as much of the memory.
+const PIECE_BYTES_MAX: u32 = BUFFER_BYTES as u32 - (64 << 10);
 
 /// Size of a small piece: half a block of an extent, in memory of its own. Needs no permit. A checksum covers 64 KiB,
 /// so each block is read twice.
-const SMALL_PIECE_BYTES: u64 = 32 * 1024;
+const SMALL_PIECE_BYTES: u32 = 32 * 1024;
 
-/// Large pieces in memory for all readers together: 32 MiB. A reader without a permit continues with small pieces, so a
-/// thousand slow readers hold this and two small pieces each.
+/// Large pieces in memory for all readers together: up to 44 MiB. A reader without a permit continues with small pieces,
+/// so a thousand slow readers hold this and two small pieces each.
 const LARGE_PIECES_MAX: usize = 32;
 
 /// Permits that are left to readers which have no piece ahead yet.
@@ -48,14 +52,14 @@ impl ReadBudget {
         Self(Arc::new(Semaphore::new(LARGE_PIECES_MAX)))
     }
 
-    fn try_large_piece(&self) -> Option<OwnedSemaphorePermit> {
-        self.0.clone().try_acquire_owned().ok()
+    fn try_pieces(&self, pieces: usize) -> Option<OwnedSemaphorePermit> {
+        self.0.clone().try_acquire_many_owned(pieces as u32).ok()
     }
 
     /// Returns permits for pieces that a reader can do without.
     fn try_more_pieces(&self, pieces: usize) -> Option<OwnedSemaphorePermit> {
         let is_spare = self.0.available_permits() >= pieces + LARGE_PIECES_RESERVED;
-        is_spare.then(|| self.0.clone().try_acquire_many_owned(pieces as u32).ok()).flatten()
+        is_spare.then(|| self.try_pieces(pieces)).flatten()
     }
 }
 
@@ -65,7 +69,7 @@ pub(super) fn read(
     content: &Content,
     bytes: u64,
     range: Range<u64>,
-) -> ContentStream {
+) -> PieceStream {
     if range.start > range.end || range.end > bytes {
         return failed(ErrorKind::Internal, format!("cannot read {range:?} of {bytes} bytes"));
     }
@@ -73,7 +77,10 @@ pub(super) fn read(
         _ if range.is_empty() => Box::pin(stream::empty()),
         Content::Empty => failed(ErrorKind::Corrupt, format!("the content is empty, but should have {bytes} bytes")),
         Content::Parts { .. } => failed(ErrorKind::Internal, "read each part through the manifest".into()),
-        Content::Inline { blob } => Box::pin(stream::once(read_inline(replicas.clone(), *blob, bytes, range))),
+        Content::Inline { blob } => {
+            let read = read_inline(replicas.clone(), *blob, bytes, range);
+            Box::pin(stream::once(read.map_ok(|bytes| Piece { bytes, permit: None })))
+        }
         Content::Blob { blob, .. } if *blob == blob.lasting() => {
             failed(ErrorKind::Corrupt, format!("{blob:?} was lost or damaged in the backup that was restored"))
         }
@@ -96,7 +103,7 @@ pub(super) fn read(
     }
 }
 
-pub(super) fn failed(kind: ErrorKind, context: String) -> ContentStream {
+pub(super) fn failed<T: Send + 'static>(kind: ErrorKind, context: String) -> BoxStream<'static, Result<T>> {
     Box::pin(stream::iter([Err(Error::new(kind, context))]))
 }
 
@@ -120,19 +127,19 @@ struct BlobRead {
     next: u64,
     end: u64,
     /// The pieces before `next` that the stream has not returned yet.
-    started: VecDeque<Piece>,
+    started: VecDeque<Started>,
     /// The last of them was there at once.
     is_cached: bool,
 }
 
-struct Piece {
+struct Started {
     bytes: u64,
     read: oneshot::Receiver<Result<Bytes>>,
     permit: Option<OwnedSemaphorePermit>,
 }
 
 impl BlobRead {
-    async fn next_piece(mut self) -> Option<(Result<Bytes>, Self)> {
+    async fn next_piece(mut self) -> Option<(Result<Piece>, Self)> {
         // Cached pieces never wait, so other tasks would get no turn.
         tokio::task::coop::consume_budget().await;
         while self.next < self.end && self.started.len() <= self.pieces_ahead() && self.start_next() {}
@@ -153,12 +160,15 @@ impl BlobRead {
 
     /// Returns `false` if there is no memory to read further ahead.
     fn start_next(&mut self) -> bool {
-        if self.start_rows() {
-            self.is_cached = false;
-            return true;
+        if self.needs_rows() {
+            let has_started = self.start_rows();
+            // Single pieces of this chunk would read its shards twice, which is better only than reading nothing.
+            if has_started || !self.started.is_empty() {
+                return has_started;
+            }
         }
         let permit = match self.started.len() {
-            0 | 1 => self.budget.try_large_piece(),
+            0 | 1 => self.budget.try_pieces(1),
             _ => self.budget.try_more_pieces(1),
         };
         let starts = permit.is_some() || self.started.is_empty();
@@ -177,56 +187,70 @@ impl BlobRead {
 
     fn start_piece(&mut self, permit: Option<OwnedSemaphorePermit>) {
         let ((chunk, whole), offset) = (self.next_chunk(), self.next % self.chunk_bytes);
-        let piece_bytes = if permit.is_some() { PIECE_BYTES } else { SMALL_PIECE_BYTES };
+        let shard_bytes = code::shard_bytes(whole, self.data_shards);
+        let piece_bytes = if permit.is_some() { large_piece_bytes(shard_bytes) } else { SMALL_PIECE_BYTES };
         // Pieces end at multiples of their size in a shard, so that only the first one may begin inside a block, and none
         // is joined from two shards.
-        let shard_bytes = u64::from(code::shard_bytes(whole, self.data_shards));
-        let in_shard = offset % shard_bytes;
-        let to_boundary = (piece_bytes - in_shard % piece_bytes).min(shard_bytes - in_shard);
+        let in_shard = offset as u32 % shard_bytes;
+        let to_boundary = u64::from((piece_bytes - in_shard % piece_bytes).min(shard_bytes - in_shard));
         let bytes = to_boundary.min(u64::from(whole) - offset).min(self.end - self.next);
         self.next += bytes;
         let range = offset as u32..(offset + bytes) as u32;
         let (replicas, (sender, read)) = (self.replicas.clone(), oneshot::channel());
-        let mut reading = Box::pin(async move { sender.send(replicas.chunk(chunk, whole, range).await) });
-        self.is_cached = reading.as_mut().now_or_never().is_some();
-        if !self.is_cached {
-            tokio::spawn(reading);
-        }
-        self.started.push_back(Piece { bytes, read, permit });
+        self.is_cached = run(async move { drop(sender.send(replicas.chunk(chunk, whole, range).await)) });
+        self.started.push_back(Started { bytes, read, permit });
     }
 
-    /// Starts a whole chunk that lacks a data shard. A *row*, the same range of each shard, is then read once, and not
-    /// again to restore that shard. Returns `false` if the next piece is to be read by itself.
+    /// Returns whether a whole chunk comes next that lacks a data shard. A *row*, the same range of each shard, is then
+    /// read once, and not again to restore that shard.
+    fn needs_rows(&self) -> bool {
+        let is_whole = self.next.is_multiple_of(self.chunk_bytes) && self.end - self.next >= self.next_chunk().1.into();
+        self.data_shards > 1 && is_whole && self.replicas.lacks_data_shard(self.blob)
+    }
+
+    /// Returns `false` if there is no memory for the rows of the next chunk.
     fn start_rows(&mut self) -> bool {
         let (chunk, whole) = self.next_chunk();
-        let is_whole = self.next.is_multiple_of(self.chunk_bytes) && self.end - self.next >= u64::from(whole);
-        if self.data_shards == 1 || !is_whole || !self.replicas.lacks_data_shard(self.blob) {
-            return false;
-        }
         let shard_bytes = code::shard_bytes(whole, self.data_shards);
-        let starts = (0..shard_bytes).step_by(PIECE_BYTES as usize);
-        let Some(mut permits) = self.budget.try_more_pieces(starts.len() * usize::from(self.data_shards)) else {
-            return false;
-        };
+        let piece_bytes = large_piece_bytes(shard_bytes);
+        let starts = (0..shard_bytes).step_by(piece_bytes as usize);
+        let needed = starts.len() * usize::from(self.data_shards);
+        let permits =
+            if self.started.is_empty() { self.budget.try_pieces(needed) } else { self.budget.try_more_pieces(needed) };
+        let Some(mut permits) = permits else { return false };
         let mut pieces = Vec::new();
         for start in starts {
-            let range = start..shard_bytes.min(start + PIECE_BYTES as u32);
+            let range = start..shard_bytes.min(start + piece_bytes);
             let mut senders = Vec::new();
             for offset in (0..u32::from(self.data_shards)).map(|shard| shard * shard_bytes + start) {
                 // The last shards end with zeros.
                 let bytes = (range.end - start).min(whole.saturating_sub(offset));
                 let (sender, read) = oneshot::channel();
                 senders.push((sender, bytes as usize));
-                pieces.push((offset, Piece { bytes: bytes.into(), read, permit: permits.split(1) }));
+                pieces.push((offset, Started { bytes: bytes.into(), read, permit: permits.split(1) }));
             }
             let replicas = self.replicas.clone();
-            tokio::spawn(async move { hand_out(replicas.row(chunk, range).await, senders) });
+            self.is_cached = run(async move { hand_out(replicas.row(chunk, range).await, senders) });
         }
         pieces.sort_by_key(|(offset, _)| *offset);
         self.started.extend(pieces.into_iter().map(|(_, piece)| piece).filter(|piece| piece.bytes > 0));
         self.next += u64::from(whole);
         true
     }
+}
+
+fn large_piece_bytes(shard_bytes: u32) -> u32 {
+    if shard_bytes <= PIECE_BYTES_MAX { shard_bytes } else { PIECE_BYTES }
+}
+
+/// Returns whether the read was done at once. If not, it goes on in a task.
+fn run(read: impl Future<Output = ()> + Send + 'static) -> bool {
+    let mut read = Box::pin(read);
+    let is_done = read.as_mut().now_or_never().is_some();
+    if !is_done {
+        tokio::spawn(read);
+    }
+    is_done
 }
 
 /// Sends each piece its bytes of a row. The first one gets an error, which ends the stream before the others.
@@ -243,151 +267,35 @@ fn hand_out(row: Result<Vec<Bytes>>, mut pieces: Vec<(oneshot::Sender<Result<Byt
     }
 }
 
-impl Piece {
-    async fn finish(self) -> Result<Bytes> {
+impl Started {
+    async fn finish(self) -> Result<Piece> {
         let bytes = self.read.await.map_err(|panic| Error::caused_by(ErrorKind::Internal, "read chunk", panic))??;
         if bytes.len() as u64 != self.bytes {
             let context = format!("read chunk: received {} bytes instead of {}", bytes.len(), self.bytes);
             return Err(Error::new(ErrorKind::Corrupt, context));
         }
-        match self.permit {
-            Some(permit) => Ok(Bytes::from_owner(LargePiece { bytes, _permit: permit })),
-            // The bytes are copied, because a slice would keep the whole block in memory.
-            None => Ok(Bytes::copy_from_slice(&bytes)),
-        }
+        // A small piece is copied, because a slice would keep the whole block in memory.
+        let bytes = if self.permit.is_some() { bytes } else { Bytes::copy_from_slice(&bytes) };
+        Ok(Piece { bytes, permit: self.permit })
     }
 }
 
-/// Bytes that return their permit when they are dropped. A consumer may still hold a piece when it asks for the next
-/// one, like a connection whose client has not read it yet.
-struct LargePiece {
-    bytes: Bytes,
-    _permit: OwnedSemaphorePermit,
+/// Verified bytes, and the permit for their memory if they need one.
+pub(super) struct Piece {
+    pub bytes: Bytes,
+    pub permit: Option<OwnedSemaphorePermit>,
 }
 
-impl AsRef<[u8]> for LargePiece {
+impl Piece {
+    /// Returns bytes that keep the permit until they are dropped. A consumer may still hold a piece when it asks for the
+    /// next one, like a connection whose client has not read it yet.
+    pub fn into_bytes(self) -> Bytes {
+        if self.permit.is_some() { Bytes::from_owner(self) } else { self.bytes }
+    }
+}
+
+impl AsRef<[u8]> for Piece {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
-    }
-}
-
-// Asks one source after the other until one returns the data, and asks the next one early if the previous one is slow.
-// Does not own: which sources there are, and their order.
-
-/// A request to one source, which starts when it is polled.
-pub struct Attempt<T> {
-    pub node: NodeId,
-    pub work: BoxFuture<'static, Result<T>>,
-}
-
-/// A source that failed, and the reason.
-pub struct Fault {
-    pub node: NodeId,
-    pub error: Error,
-}
-
-/// Returns the first result, its source, and the sources that had failed by then; or all failures. If no source has
-/// answered for `patience`, `may_hurry` decides whether the next one is asked in parallel to the slow ones. After a
-/// refusal it is called again after the same time.
-pub async fn first_good<T>(
-    attempts: Vec<Attempt<T>>,
-    patience: Duration,
-    mut may_hurry: impl FnMut() -> bool,
-) -> std::result::Result<(T, NodeId, Vec<Fault>), Vec<Fault>> {
-    let mut waiting = attempts.into_iter();
-    let mut asked = FuturesUnordered::new();
-    let mut faults = Vec::new();
-    let ask = |attempt: Attempt<T>| async move { (attempt.node, attempt.work.await) };
-    loop {
-        if asked.is_empty() {
-            match waiting.next() {
-                Some(attempt) => asked.push(ask(attempt)),
-                None => return Err(faults),
-            }
-        }
-        let answered = match waiting.len() {
-            0 => asked.next().await,
-            _ => match tokio::time::timeout(patience, asked.next()).await {
-                Ok(answered) => answered,
-                Err(_slow) => {
-                    if may_hurry() {
-                        asked.extend(waiting.next().map(ask));
-                    }
-                    continue;
-                }
-            },
-        };
-        match answered {
-            Some((node, Ok(found))) => return Ok((found, node, faults)),
-            Some((node, Err(error))) => {
-                faults.push(Fault { node, error });
-                asked.extend(waiting.next().map(ask));
-            }
-            None => {}
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use tokio::time::{Instant, sleep};
-
-    use crate::data::reader::{Attempt, first_good};
-    use crate::error::{Error, ErrorKind, Result};
-    use crate::id::NodeId;
-
-    const PATIENCE: Duration = Duration::from_millis(50);
-
-    /// Sources are given as node, time until the answer in ms, and whether they have the data.
-    async fn ask(sources: &[(u64, u64, bool)], may_hurry: impl FnMut() -> bool) -> (u64, Result<u64, Vec<u64>>) {
-        let attempts = sources.iter().copied().map(|(node, ms, good)| Attempt {
-            node: NodeId(node),
-            work: Box::pin(async move {
-                sleep(Duration::from_millis(ms)).await;
-                if good { Ok(node) } else { Err(Error::new(ErrorKind::NotFound, "gone")) }
-            }),
-        });
-        let start = Instant::now();
-        let found = first_good(attempts.collect(), PATIENCE, may_hurry).await;
-        let found = match found {
-            Ok((found, node, _)) => {
-                assert_eq!(found, node.0);
-                Ok(found)
-            }
-            Err(faults) => Err(faults.into_iter().map(|fault| fault.node.0).collect()),
-        };
-        (start.elapsed().as_millis() as u64, found)
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn the_next_is_asked_when_one_fails_or_is_slow() {
-        assert_eq!(ask(&[(1, 10, true), (2, 10, true)], || true).await, (10, Ok(1)));
-        assert_eq!(ask(&[(1, 10, false), (2, 10, true)], || true).await, (20, Ok(2)));
-        assert_eq!(ask(&[(1, 500, true), (2, 10, true)], || true).await, (60, Ok(2)));
-        assert_eq!(ask(&[(1, 70, true), (2, 40, true)], || true).await, (70, Ok(1)), "the first is not given up");
-        assert_eq!(ask(&[(1, 500, true), (2, 500, true), (3, 10, true)], || true).await, (110, Ok(3)));
-        assert_eq!(ask(&[(1, 510, true), (2, 10, true)], || false).await, (510, Ok(1)), "no hedge");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn leave_to_hurry_is_asked_for_when_it_is_needed_and_again_if_refused() {
-        let unasked = || -> bool { panic!("nobody is slow, or there is nobody else") };
-        assert_eq!(ask(&[(1, 40, false), (2, 40, true), (3, 10, true)], unasked).await, (80, Ok(2)));
-        assert_eq!(ask(&[(1, 500, true)], unasked).await, (500, Ok(1)));
-        let mut refusals = 2;
-        let at_last = || {
-            refusals -= 1;
-            refusals < 0
-        };
-        assert_eq!(ask(&[(1, 500, true), (2, 10, true)], at_last).await, (160, Ok(2)));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn all_are_asked_before_it_is_given_up() {
-        let (time, found) = ask(&[(1, 10, false), (2, 200, false), (3, 10, false)], || true).await;
-        assert_eq!((time, found), (210, Err(vec![1, 3, 2])));
-        assert_eq!(ask(&[], || true).await, (0, Err(vec![])));
     }
 }

@@ -4,29 +4,27 @@
 //! Does not own: verification. The local store verifies what it reads, and `remote_chunks` what other nodes send.
 //! Invariant: a replica without the data never proves that it was deleted, while other replicas were not asked.
 
+mod hedging;
 mod shard_reads;
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use onggi_storage_engine::chunk_store::ChunkStore;
 use onggi_storage_engine::metadata_store::MetadataStore;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use crate::data::chunk_message::ChunkPiece;
 use crate::data::counters::Counters;
-use crate::data::reader::{Attempt, Fault, first_good};
 use crate::data::remote_chunks::RemoteChunks;
 use crate::data::repair::RepairQueue;
 use crate::data::replica_map::{ReplicaMapWatch, ReplicaSet};
+use crate::data::replica_reads::hedging::{Attempt, Fault, PATIENCE_MIN, ReadTimes, first_good};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, ChunkId, NodeId};
-
-/// If a source takes longer than this, and than four round trips, the next one is asked as well.
-const PATIENCE_MIN: Duration = Duration::from_millis(50);
 
 const PATIENCE_ROUND_TRIPS: u32 = 4;
 
@@ -48,6 +46,7 @@ struct Sources {
     repairs: RepairQueue,
     counters: Arc<Counters>,
     hedges: Semaphore,
+    times: ReadTimes,
 }
 
 pub struct ReplicaReadsOptions {
@@ -63,8 +62,8 @@ pub struct ReplicaReadsOptions {
 impl ReplicaReads {
     pub fn new(options: ReplicaReadsOptions) -> Self {
         let ReplicaReadsOptions { node, chunks, metadata, remote, replicas, repairs, counters } = options;
-        let hedges = Semaphore::new(HEDGES_MAX);
-        Self { inner: Arc::new(Sources { node, chunks, metadata, remote, replicas, repairs, counters, hedges }) }
+        let (hedges, times) = (Semaphore::new(HEDGES_MAX), ReadTimes::default());
+        Self { inner: Arc::new(Sources { node, chunks, metadata, remote, replicas, repairs, counters, hedges, times }) }
     }
 
     /// Returns verified bytes of a chunk that has `chunk_bytes` in total. A local copy that turns out to be damaged or
@@ -83,7 +82,7 @@ impl ReplicaReads {
         let is_here = |attempt: &&Attempt<Bytes>| attempt.node == inner.node || inner.remote.is_neighbour(attempt.node);
         let here = attempts.iter().take_while(is_here).count();
         share_among_disks(&mut attempts[..here], chunk.blob());
-        match inner.first_good(attempts).await {
+        match inner.first_good(&set, attempts).await {
             Ok((bytes, from, faults)) => {
                 if from != inner.node {
                     inner.counters.count_remote_read();
@@ -126,7 +125,7 @@ impl ReplicaReads {
         if set.is_only(inner.node) {
             return inline_here(inner.metadata.clone(), blob).await;
         }
-        match inner.first_good(inner.attempts(&set, |node| inner.inline_at(node, blob))).await {
+        match inner.first_good(&set, inner.attempts(&set, |node| inner.inline_at(node, blob))).await {
             Ok((payload, ..)) => Ok(payload),
             Err(faults) => Err(failure(&set, faults, || format!("cannot read inline payload {blob:?}"))),
         }
@@ -144,13 +143,17 @@ impl Sources {
 
     async fn first_good<T>(
         &self,
+        set: &ReplicaSet,
         attempts: Vec<Attempt<T>>,
     ) -> std::result::Result<(T, NodeId, Vec<Fault>), Vec<Fault>> {
         let nearest = attempts.iter().filter_map(|attempt| self.remote.round_trip(attempt.node)).min();
         let patience = PATIENCE_MIN.max(nearest.unwrap_or_default() * PATIENCE_ROUND_TRIPS);
-        let mut permits = Vec::new();
+        let (first, begun, mut permits) = (attempts.first().map(|attempt| attempt.node), Instant::now(), Vec::new());
         let may_hurry = || {
-            let permit = self.hedges.try_acquire().ok();
+            let others = set.members().map(|member| member.node);
+            let others: Vec<NodeId> = others.filter(|node| Some(*node) != first && self.is_up(*node)).collect();
+            let helps = self.times.are_faster(&others, set.data_shards.max(1).into(), begun.elapsed());
+            let permit = helps.then(|| self.hedges.try_acquire().ok()).flatten();
             let has_permit = permit.is_some();
             permits.extend(permit);
             has_permit
@@ -167,10 +170,10 @@ impl Sources {
     ) -> BoxFuture<'static, Result<Bytes>> {
         if node == self.node {
             let chunks = self.chunks.clone();
-            return Box::pin(async move { Ok(chunks.read(chunk, range).await?) });
+            return self.times.timed(node, async move { Ok(chunks.read(chunk, range).await?) });
         }
         let remote = self.remote.clone();
-        Box::pin(async move { remote.read(node, &piece).await })
+        self.times.timed(node, async move { remote.read(node, &piece).await })
     }
 
     fn inline_at(&self, node: NodeId, blob: BlobId) -> BoxFuture<'static, Result<Bytes>> {

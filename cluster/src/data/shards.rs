@@ -74,8 +74,10 @@ async fn gather(
 }
 
 async fn computed(found: Vec<(u8, Bytes)>, data_shards: u8, wanted: u8) -> Result<Bytes> {
-    // A large shard takes a millisecond, for which small requests must not wait.
-    let restored = blocking::run("restore a shard", move || Ok(code::restore(&found, data_shards, wanted))).await?;
+    // A sum takes no longer than a copy. The second parity takes a millisecond, for which small requests must not wait.
+    let is_sum = found.iter().all(|(shard, _)| *shard <= data_shards) && wanted <= data_shards;
+    let restore = move || Ok(code::restore(&found, data_shards, wanted));
+    let restored = if is_sum { restore() } else { blocking::run("restore a shard", restore).await }?;
     restored.ok_or_else(|| Error::new(ErrorKind::Corrupt, "the shards of a chunk do not match"))
 }
 

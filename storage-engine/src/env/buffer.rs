@@ -6,27 +6,40 @@ use std::ops::{Deref, DerefMut, Range};
 use std::sync::LazyLock;
 
 use parking_lot::Mutex;
+use rustix::thread::sched_getcpu;
 
 /// Size of the buffers that are kept; others are allocated each time. A third of a chunk of 4 MiB fits, which is a shard on
-/// five or six disks, with its checksums and the rest of its first and last pages.
-pub const BUFFER_BYTES: usize = (1 << 20) + (384 << 10);
+/// five or six disks, with one more block: for its checksums and whole pages, or for the beginning of an encrypted segment.
+pub const BUFFER_BYTES: usize = 23 << 16;
 
-/// 96 MiB: enough for the readers of a node, and for the parity of several uploads.
-const KEPT: usize = 70;
+/// 95 MiB: enough for the readers of a node, and for the parity of several uploads.
+const KEPT: usize = 66;
 
 /// Direct I/O needs memory that begins at a page.
 pub const PAGE_BYTES: usize = 4096;
 
 const HUGE_PAGE_BYTES: usize = 2 << 20;
 
+struct Unused {
+    memory: &'static mut [u8],
+    /// The core that gave it back, and probably has it in its cache.
+    core: Option<usize>,
+}
+
 /// The kernel gives memory only to those that are used, and the last one is used first.
-static UNUSED: LazyLock<Mutex<Vec<&'static mut [u8]>>> = LazyLock::new(|| {
+static UNUSED: LazyLock<Mutex<Vec<Unused>>> = LazyLock::new(|| {
     let memory = vec![0; KEPT * BUFFER_BYTES + HUGE_PAGE_BYTES].leak();
     let start = memory.as_ptr().align_offset(HUGE_PAGE_BYTES);
     let memory = &mut memory[start..start + KEPT * BUFFER_BYTES];
     ask_for_huge_pages(memory);
-    Mutex::new(memory.chunks_mut(BUFFER_BYTES).rev().collect())
+    Mutex::new(memory.chunks_mut(BUFFER_BYTES).rev().map(|memory| Unused { memory, core: None }).collect())
 });
+
+/// Prefers a buffer of this core. To decrypt into one that is in the cache of another core takes almost twice as long.
+fn take(unused: &mut Vec<Unused>, core: usize) -> Option<&'static mut [u8]> {
+    let own = unused.iter().rposition(|buffer| buffer.core == Some(core));
+    Some(unused.remove(own.or(unused.len().checked_sub(1))?).memory)
+}
 
 /// A kernel that has none refuses, and gives small pages.
 #[expect(unsafe_code, reason = "no crate has a safe `madvise` for memory of the heap")]
@@ -50,7 +63,7 @@ impl Buffer {
     pub fn new(bytes: usize) -> Self {
         // Smaller buffers are cheap to allocate, and would take the place of a large one.
         if (256 << 10..=BUFFER_BYTES).contains(&bytes)
-            && let Some(memory) = UNUSED.lock().pop()
+            && let Some(memory) = take(&mut UNUSED.lock(), sched_getcpu())
         {
             return Self { memory: Memory::Kept(memory), range: 0..bytes };
         }
@@ -96,14 +109,22 @@ impl AsRef<[u8]> for Buffer {
 impl Drop for Buffer {
     fn drop(&mut self) {
         if let Memory::Kept(memory) = &mut self.memory {
-            UNUSED.lock().push(std::mem::take(memory));
+            UNUSED.lock().push(Unused { memory: std::mem::take(memory), core: Some(sched_getcpu()) });
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{BUFFER_BYTES, Buffer, KEPT, PAGE_BYTES};
+    use super::{BUFFER_BYTES, Buffer, KEPT, PAGE_BYTES, Unused, take};
+
+    #[test]
+    fn a_core_gets_its_own_buffers_first_and_new_ones_last() {
+        let cores = [None, Some(0), Some(1), Some(0), Some(1)];
+        let mut unused = (0..).zip(cores).map(|(number, core)| Unused { memory: vec![number].leak(), core }).collect();
+        let taken = [(); 6].map(|()| take(&mut unused, 0).map(|memory| memory[0]));
+        assert_eq!(taken, [Some(3), Some(1), Some(4), Some(2), Some(0), None]);
+    }
 
     #[test]
     fn every_buffer_begins_at_a_page_and_has_its_size() {

@@ -1,16 +1,20 @@
 //! Reads return the right data as long as one replica has it, and never wrong data. A damaged local copy is repaired.
 
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt, TryStreamExt};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use crate::data::code;
 use crate::data::test_nodes::{CHUNK_BYTES, OWNER, TestNode, TestNodes, body, layout_of};
 use crate::error::{ErrorKind, Result};
-use crate::id::{BlobId, NodeId};
+use crate::id::{BlobId, NodeId, VolumeId};
 use crate::metadata::object::Content;
 use crate::metadata::object::command::NewContent;
 use crate::peer::{Caller, Handlers, Method, Payload};
@@ -125,16 +129,64 @@ async fn with_disks_away_each_shard_is_still_read_once() {
             until("it has its shard", async || node.stored(part.blob).await.len() as u64 == part.bytes).await;
         }
         away.iter().for_each(|id| nodes.network.stop(NodeId(*id)));
-        let reads = || nodes.all().map(|node| node.engine.chunk_store().status().reads).sum::<u64>();
-        let before = reads();
+        let before = reads(&nodes);
         assert_eq!(read_all(nodes.node(6), &content).await, Ok(body.clone()), "without {away:?}");
-        assert_eq!(reads() - before, 4 * 3, "without {away:?}");
+        assert_eq!(reads(&nodes) - before, 4 * 3, "without {away:?}");
         let inside = nodes.node(6).read(&content, 5..content.bytes - 5).await.expect("reads");
         assert_eq!(inside, body[5..body.len() - 5], "without {away:?}");
 
         (1..=3).for_each(|id| nodes.network.stop(NodeId(id)));
         assert_eq!(read_all(nodes.node(6), &content).await, Err(ErrorKind::Unavailable));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn readers_that_are_short_of_memory_still_read_each_shard_once() {
+    let nodes = TestNodes::start(5, 3).await;
+    let (content, body) = in_shards(&nodes, CHUNK_BYTES, 4 * CHUNK_BYTES as usize).await;
+    nodes.network.stop(NodeId(1));
+    let (reader, before) = (nodes.node(5).data.client(), reads(&nodes));
+    let mut streams: Vec<_> = (0..6).map(|_| reader.read(&content, body.len() as u64, 0..body.len() as u64)).collect();
+    // They take turns, and so all have pieces ahead at the same time.
+    let mut read = vec![Vec::new(); streams.len()];
+    for _ in 0..4 * 3 {
+        for (stream, read) in streams.iter_mut().zip(&mut read) {
+            read.extend(stream.next().await.expect("goes on").expect("reads"));
+        }
+    }
+    assert!(read.iter().all(|read| *read == body));
+    assert_eq!(reads(&nodes) - before, 6 * 4 * 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_third_of_a_full_chunk_is_one_read() {
+    let nodes = TestNodes::start(5, 3).await;
+    let (content, body) = in_shards(&nodes, 4 << 20, (4 << 20) + 100_000).await;
+    let read = async |range: Range<usize>| {
+        let (before, wanted) = (reads(&nodes), range.start as u64..range.end as u64);
+        let pieces = nodes.node(5).data.client().read(&content, body.len() as u64, wanted);
+        assert!(pieces.try_collect::<Vec<_>>().await.expect("reads").concat() == body[range]);
+        reads(&nodes) - before
+    };
+    assert_eq!([read(0..body.len()).await, read(1_000_000..1_500_000).await], [2 * 3, 2]);
+    nodes.network.stop(NodeId(2));
+    assert_eq!([read(0..body.len()).await, read(1_000_000..1_500_000).await], [2 * 3, 1 + 3]);
+}
+
+/// Stores a body as 3 + 2 shards on nodes 1 to 5, in chunks of any size.
+async fn in_shards(nodes: &TestNodes, chunk_bytes: u32, bytes: usize) -> (Content, Bytes) {
+    nodes.set_shards(3, &[1, 2, 3, 4, 5], &[1, 2, 3, 4, 5]);
+    let (blob, body) = (BlobId::in_volume(OWNER, 1, VolumeId(1), 1), body(bytes, 1));
+    for (number, chunk) in (0..).zip(body.chunks(chunk_bytes as usize)) {
+        for ((shard, payload), node) in (0..).zip(code::encode(&[body.slice_ref(chunk)], 3, 2)).zip(nodes.all()) {
+            node.engine.chunk_store().append(blob.shard(shard).chunk(number), payload).await.expect("is stored");
+        }
+    }
+    (Content::Blob { blob, chunk_bytes }, body)
+}
+
+fn reads(nodes: &TestNodes) -> u64 {
+    nodes.all().map(|node| node.engine.chunk_store().status().reads).sum()
 }
 
 #[tokio::test(start_paused = true)]
@@ -188,6 +240,38 @@ async fn a_slow_copy_is_not_waited_for() {
     assert_eq!(read.expect("before the local disk answers").expect("reads"), body[..1000]);
     let status = node.data.replication_status();
     assert_eq!((status.remote_reads, status.bad_local_reads, status.repair.queued), (1, 0, 0), "slow is not bad");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_shard_is_restored_only_if_the_others_are_faster() {
+    const SLOW: Duration = Duration::from_millis(300);
+    let nodes = TestNodes::start(6, 3).await;
+    let (content, body) = in_shards(&nodes, CHUNK_BYTES, 8 * CHUNK_BYTES as usize).await;
+    let read = async || {
+        let (before, begun) = (reads(&nodes), Instant::now());
+        let pieces = nodes.node(6).data.client().read(&content, body.len() as u64, 0..body.len() as u64);
+        assert!(pieces.try_collect::<Vec<_>>().await.expect("reads").concat() == body);
+        let time = begun.elapsed();
+        // The reads that lost end meanwhile.
+        sleep(SLOW).await;
+        (reads(&nodes) - before, time)
+    };
+    delay_reads(&nodes, 1, SLOW);
+    let (count, time) = read().await;
+    assert!(count == 8 * (3 + 3) && time < 2 * SLOW, "{count} reads in {time:?}");
+    (2..=5).for_each(|id| delay_reads(&nodes, id, SLOW));
+    // The first read shows that all are slow.
+    read().await;
+    assert_eq!(read().await.0, 8 * 3);
+}
+
+fn delay_reads(nodes: &TestNodes, id: u64, delay: Duration) {
+    let prompt = nodes.node(id).data.handlers(Handlers::new());
+    let late = move |from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
+        let answer = prompt.handle(from, Method::CHUNK_READ, request);
+        Box::pin(sleep(delay).then(|()| answer))
+    };
+    nodes.network.serve(NodeId(id), Handlers::new().with(Method::CHUNK_READ, late));
 }
 
 /// Damages everything that the node answers.

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, try_join_all};
 
 use super::Sources;
+use super::hedging::Attempt;
 use crate::data::chunk_message::ChunkPiece;
 use crate::data::code::shard_bytes;
-use crate::data::reader::Attempt;
 use crate::data::replica_map::ReplicaSet;
 use crate::data::shards;
 use crate::error::{Error, ErrorKind, Result};
@@ -62,7 +62,7 @@ impl Sources {
         let node = node.ok_or_else(|| Error::new(ErrorKind::Corrupt, format!("there is no shard {number}")))?;
         let restored = Attempt { node, work: self.clone().restore(columns.clone(), number) };
         let direct = self.is_up(node).then(|| Attempt { node, work: self.shard_at(&columns, node, number) });
-        match self.first_good(direct.into_iter().chain([restored]).collect()).await {
+        match self.first_good(&columns.set, direct.into_iter().chain([restored]).collect()).await {
             Ok((bytes, _, faults)) => {
                 let is_bad = |kind| matches!(kind, ErrorKind::NotFound | ErrorKind::Corrupt);
                 if node == self.node && faults.iter().any(|fault| is_bad(fault.error.kind())) {
