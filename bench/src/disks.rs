@@ -198,7 +198,10 @@ async fn first_gets(
     results: &mut [Results],
 ) -> anyhow::Result<()> {
     let half = unread.iter().map(StoredObjects::count).min().unwrap_or(0) / 2;
-    ensure!(half > 0, "too few objects were stored: raise --seconds");
+    if half == 0 {
+        eprintln!("first GET {} is left out: a run of PUTs stored fewer than two objects", load.name);
+        return Ok(());
+    }
     let mut read = vec![0; servers.len()];
     let get = async |at: usize| {
         read[at] += half;
