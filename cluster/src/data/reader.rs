@@ -26,7 +26,7 @@ pub(super) type PieceStream = BoxStream<'static, Result<Piece>>;
 /// Size of a large piece, which needs few switches between threads per byte. Needs a permit.
 const PIECE_BYTES: u32 = 1024 * 1024;
 
-/// A shard up to this size, a third of a chunk of 4 MiB, is one piece. Its rest would take as much of the memory.
+/// A shard up to this size is one piece, such as a third of a chunk of 4 MiB. A second piece would need a whole buffer.
 const PIECE_BYTES_MAX: u32 = BUFFER_BYTES as u32 - (64 << 10);
 
 /// Size of a small piece: half a block of an extent, in memory of its own. Needs no permit. A checksum covers 64 KiB,
