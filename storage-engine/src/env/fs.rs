@@ -30,7 +30,7 @@ pub trait FileSystem: Send + Sync {
     fn sync_directory(&self, path: &Path) -> io::Result<()>;
     /// Bytes that may still be written to the file system of `path`.
     fn free_bytes(&self, path: &Path) -> io::Result<u64>;
-    /// Size of the file system of `path`.
+    /// Bytes of the file system of `path` that are used or free. Like `df`, this leaves out those reserved for root.
     fn total_bytes(&self, path: &Path) -> io::Result<u64>;
     /// Whether the file system of `path` takes no writes at all.
     fn is_read_only(&self, _path: &Path) -> io::Result<bool> {
@@ -101,7 +101,8 @@ impl FileSystem for RealDisk {
 
     fn total_bytes(&self, path: &Path) -> io::Result<u64> {
         let stat = rustix::fs::statvfs(path)?;
-        Ok(stat.f_blocks.saturating_mul(stat.f_frsize))
+        let reserved = stat.f_bfree.saturating_sub(stat.f_bavail);
+        Ok(stat.f_blocks.saturating_sub(reserved).saturating_mul(stat.f_frsize))
     }
 
     fn is_read_only(&self, path: &Path) -> io::Result<bool> {
@@ -221,5 +222,24 @@ impl ProcessLock {
             }
             Err(TryLockError::Error(error)) => Err(error),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::process::Command;
+
+    use super::{FileSystem, RealDisk};
+
+    #[test]
+    fn the_size_of_a_disk_is_what_df_calls_used_and_available() {
+        let path = env!("CARGO_MANIFEST_DIR");
+        let listed = Command::new("df").args(["-Pk", path]).output().expect("df runs").stdout;
+        let listed = String::from_utf8(listed).expect("is text");
+        let columns = listed.lines().nth(1).expect("has a row").split_whitespace().skip(2).take(2);
+        let expected: u64 = columns.map(|kib| kib.parse::<u64>().expect("is a number") << 10).sum();
+        let total = RealDisk.total_bytes(Path::new(path)).expect("has a size");
+        assert!(total.abs_diff(expected) < expected / 100, "{total} bytes instead of {expected}");
     }
 }
