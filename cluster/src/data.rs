@@ -9,6 +9,7 @@ mod code;
 mod counters;
 pub(crate) mod encryption;
 mod group_state;
+mod hedging;
 mod inbound;
 mod names;
 mod node;

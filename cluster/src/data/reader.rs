@@ -14,7 +14,7 @@ use onggi_storage_engine::env::BUFFER_BYTES;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::data::code;
-use crate::data::replica_reads::ReplicaReads;
+use crate::data::replica_reads::{ReplicaReads, RowSources};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, ChunkId};
 use crate::metadata::object::Content;
@@ -160,8 +160,8 @@ impl BlobRead {
 
     /// Returns `false` if there is no memory to read further ahead.
     fn start_next(&mut self) -> bool {
-        if self.needs_rows() {
-            let has_started = self.start_rows();
+        if let Some(sources) = self.row_sources() {
+            let has_started = self.start_rows(&sources);
             // Single pieces of this chunk would read its shards twice, which is better only than reading nothing.
             if has_started || !self.started.is_empty() {
                 return has_started;
@@ -201,22 +201,22 @@ impl BlobRead {
         self.started.push_back(Started { bytes, read, permit });
     }
 
-    /// Returns whether a whole chunk comes next that lacks a data shard. A *row*, the same range of each shard, is then
-    /// read once, and not again to restore that shard.
-    fn needs_rows(&self) -> bool {
+    /// Returns where to read if a whole chunk comes next, and parity may take the place of a data shard. A *row*, the same
+    /// range of each shard, is then read once, and not again to restore that shard.
+    fn row_sources(&self) -> Option<RowSources> {
         let is_whole = self.next.is_multiple_of(self.chunk_bytes) && self.end - self.next >= self.next_chunk().1.into();
-        self.data_shards > 1 && is_whole && self.replicas.lacks_data_shard(self.blob)
+        (self.data_shards > 1 && is_whole).then(|| self.replicas.row_sources(self.blob)).flatten()
     }
 
     /// Returns `false` if there is no memory for the rows of the next chunk.
-    fn start_rows(&mut self) -> bool {
+    fn start_rows(&mut self, sources: &RowSources) -> bool {
         let (chunk, whole) = self.next_chunk();
         let shard_bytes = code::shard_bytes(whole, self.data_shards);
         let piece_bytes = large_piece_bytes(shard_bytes);
         let starts = (0..shard_bytes).step_by(piece_bytes as usize);
         let needed = starts.len() * usize::from(self.data_shards);
-        let permits =
-            if self.started.is_empty() { self.budget.try_pieces(needed) } else { self.budget.try_more_pieces(needed) };
+        let is_urgent = sources.lacks_data && self.started.is_empty();
+        let permits = if is_urgent { self.budget.try_pieces(needed) } else { self.budget.try_more_pieces(needed) };
         let Some(mut permits) = permits else { return false };
         let mut pieces = Vec::new();
         for start in starts {
@@ -229,8 +229,8 @@ impl BlobRead {
                 senders.push((sender, bytes as usize));
                 pieces.push((offset, Started { bytes: bytes.into(), read, permit: permits.split(1) }));
             }
-            let replicas = self.replicas.clone();
-            self.is_cached = run(async move { hand_out(replicas.row(chunk, range).await, senders) });
+            let (replicas, sources) = (self.replicas.clone(), sources.clone());
+            self.is_cached = run(async move { hand_out(replicas.row(sources, chunk, range).await, senders) });
         }
         pieces.sort_by_key(|(offset, _)| *offset);
         self.started.extend(pieces.into_iter().map(|(_, piece)| piece).filter(|piece| piece.bytes > 0));

@@ -4,11 +4,12 @@
 //! Does not own: verification. The local store verifies what it reads, and `remote_chunks` what other nodes send.
 //! Invariant: a replica without the data never proves that it was deleted, while other replicas were not asked.
 
-mod hedging;
+mod loads;
 mod shard_reads;
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -19,13 +20,17 @@ use tokio::time::Instant;
 
 use crate::data::chunk_message::ChunkPiece;
 use crate::data::counters::Counters;
+use crate::data::hedging::{Answers, Attempt, Fault, first_good};
 use crate::data::remote_chunks::RemoteChunks;
 use crate::data::repair::RepairQueue;
 use crate::data::replica_map::{ReplicaMapWatch, ReplicaSet};
-use crate::data::replica_reads::hedging::{Attempt, Fault, PATIENCE_MIN, ReadTimes, first_good};
+use crate::data::replica_reads::loads::Loads;
+pub(super) use crate::data::replica_reads::shard_reads::RowSources;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, ChunkId, NodeId};
 
+/// A read that takes longer than this, and than so many round trips, is slow.
+const PATIENCE_MIN: Duration = Duration::from_millis(50);
 const PATIENCE_ROUND_TRIPS: u32 = 4;
 
 /// Maximum number of sources that are asked early at the same time. If everything is slow, more requests make it worse.
@@ -46,7 +51,7 @@ struct Sources {
     repairs: RepairQueue,
     counters: Arc<Counters>,
     hedges: Semaphore,
-    times: ReadTimes,
+    loads: Loads,
 }
 
 pub struct ReplicaReadsOptions {
@@ -62,8 +67,8 @@ pub struct ReplicaReadsOptions {
 impl ReplicaReads {
     pub fn new(options: ReplicaReadsOptions) -> Self {
         let ReplicaReadsOptions { node, chunks, metadata, remote, replicas, repairs, counters } = options;
-        let (hedges, times) = (Semaphore::new(HEDGES_MAX), ReadTimes::default());
-        Self { inner: Arc::new(Sources { node, chunks, metadata, remote, replicas, repairs, counters, hedges, times }) }
+        let (hedges, loads) = (Semaphore::new(HEDGES_MAX), Loads::default());
+        Self { inner: Arc::new(Sources { node, chunks, metadata, remote, replicas, repairs, counters, hedges, loads }) }
     }
 
     /// Returns verified bytes of a chunk that has `chunk_bytes` in total. A local copy that turns out to be damaged or
@@ -87,13 +92,7 @@ impl ReplicaReads {
                 if from != inner.node {
                     inner.counters.count_remote_read();
                 }
-                let bad_here = |fault: &Fault| {
-                    fault.node == inner.node && matches!(fault.error.kind(), ErrorKind::NotFound | ErrorKind::Corrupt)
-                };
-                if faults.iter().any(bad_here) {
-                    inner.counters.count_bad_local_read();
-                    inner.repairs.add_damaged(chunk);
-                }
+                inner.repair_if_bad_here(&faults, chunk);
                 Ok(bytes)
             }
             Err(faults) => Err(failure(&set, faults, || format!("cannot read chunk {chunk:?}"))),
@@ -106,16 +105,16 @@ impl ReplicaReads {
         self.inner.replicas.borrow().set_of_blob(blob).map_or(1, |set| set.data_shards.max(1))
     }
 
-    /// Returns whether a node with a data shard of the blob is down.
-    pub fn lacks_data_shard(&self, blob: BlobId) -> bool {
-        let Ok(set) = self.inner.replicas.borrow().set_of_blob(blob) else { return false };
-        set.voters.iter().take(set.data_shards.into()).any(|node| !self.inner.is_up(*node))
+    /// Returns where the next chunk of a blob is best read, if its parity may be needed: a disk with a data shard is down or
+    /// busy.
+    pub fn row_sources(&self, blob: BlobId) -> Option<RowSources> {
+        let set = self.inner.replicas.borrow().set_of_blob(blob).ok()?;
+        self.inner.row_sources(set)
     }
 
     /// Returns the same verified range of all data shards of a chunk.
-    pub async fn row(&self, chunk: ChunkId, range: Range<u32>) -> Result<Vec<Bytes>> {
-        let set = self.inner.replicas.borrow().set_of_blob(chunk.blob())?;
-        self.inner.read_row(set, chunk, range).await
+    pub async fn row(&self, sources: RowSources, chunk: ChunkId, range: Range<u32>) -> Result<Vec<Bytes>> {
+        self.inner.read_row(sources, chunk, range).await
     }
 
     /// Returns the payload of a small object.
@@ -146,19 +145,45 @@ impl Sources {
         set: &ReplicaSet,
         attempts: Vec<Attempt<T>>,
     ) -> std::result::Result<(T, NodeId, Vec<Fault>), Vec<Fault>> {
-        let nearest = attempts.iter().filter_map(|attempt| self.remote.round_trip(attempt.node)).min();
-        let patience = PATIENCE_MIN.max(nearest.unwrap_or_default() * PATIENCE_ROUND_TRIPS);
-        let (first, begun, mut permits) = (attempts.first().map(|attempt| attempt.node), Instant::now(), Vec::new());
-        let may_hurry = || {
+        let first = attempts.first().map(|attempt| attempt.node);
+        let helps = |_, waited| {
             let others = set.members().map(|member| member.node);
             let others: Vec<NodeId> = others.filter(|node| Some(*node) != first && self.is_up(*node)).collect();
-            let helps = self.times.are_faster(&others, set.data_shards.max(1).into(), begun.elapsed());
-            let permit = helps.then(|| self.hedges.try_acquire().ok()).flatten();
+            self.loads.are_faster(&others, set.data_shards.max(1).into(), waited)
+        };
+        let Answers { mut found, faults } = self.hedged(attempts, 1, helps).await;
+        match found.pop() {
+            Some((node, found)) => Ok((found, node, faults)),
+            None => Err(faults),
+        }
+    }
+
+    /// `helps`: whether it is worth asking that node, too, after such a time.
+    async fn hedged<T>(
+        &self,
+        attempts: Vec<Attempt<T>>,
+        needed: usize,
+        helps: impl Fn(NodeId, Duration) -> bool,
+    ) -> Answers<T> {
+        let nearest = attempts.iter().filter_map(|attempt| self.remote.round_trip(attempt.node)).min();
+        let patience = PATIENCE_MIN.max(nearest.unwrap_or_default() * PATIENCE_ROUND_TRIPS);
+        let (begun, mut permits) = (Instant::now(), Vec::new());
+        let may_hurry = |next| {
+            let permit = helps(next, begun.elapsed()).then(|| self.hedges.try_acquire().ok()).flatten();
             let has_permit = permit.is_some();
             permits.extend(permit);
             has_permit
         };
-        first_good(attempts, patience, may_hurry).await
+        first_good(attempts, needed, patience, may_hurry).await
+    }
+
+    /// `faults`: of a read that others could answer. `chunk`: as this node stores it.
+    fn repair_if_bad_here(&self, faults: &[Fault], chunk: ChunkId) {
+        let is_bad = |fault: &Fault| matches!(fault.error.kind(), ErrorKind::NotFound | ErrorKind::Corrupt);
+        if faults.iter().any(|fault| fault.node == self.node && is_bad(fault)) {
+            self.counters.count_bad_local_read();
+            self.repairs.add_damaged(chunk);
+        }
     }
 
     fn chunk_at(
@@ -170,10 +195,10 @@ impl Sources {
     ) -> BoxFuture<'static, Result<Bytes>> {
         if node == self.node {
             let chunks = self.chunks.clone();
-            return self.times.timed(node, async move { Ok(chunks.read(chunk, range).await?) });
+            return self.loads.timed(node, async move { Ok(chunks.read(chunk, range).await?) });
         }
         let remote = self.remote.clone();
-        self.times.timed(node, async move { remote.read(node, &piece).await })
+        self.loads.timed(node, async move { remote.read(node, &piece).await })
     }
 
     fn inline_at(&self, node: NodeId, blob: BlobId) -> BoxFuture<'static, Result<Bytes>> {

@@ -1,17 +1,22 @@
-//! Restores a shard of a chunk from those of other nodes.
-//! Owns: how many are asked at once, and what it means if there are too few.
+//! Restores shards of a chunk from those of other nodes.
+//! Owns: which of them are asked, and what it means if there are too few.
 //! Does not own: the arithmetic (`code`), and the order of the nodes.
 
+use std::time::Duration;
+
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::TryFutureExt;
 use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
 
 use crate::blocking;
 use crate::data::code;
+use crate::data::hedging::{Answers, Attempt, first_good};
 use crate::data::replica_map::ReplicaSet;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::NodeId;
+
+/// The number of a shard, and some of its bytes.
+pub type Shard = (u8, Bytes);
 
 /// Returns the part of the shard `wanted` that `read` returns of the others: it gets a node and the number of its shard.
 /// `nodes` are asked in this order; one may be named for each of its shards. Fails with `NotFound` if nobody has anything.
@@ -23,16 +28,13 @@ pub async fn restore(
 ) -> Result<Bytes> {
     let mut places = places(set, &nodes);
     places.retain(|(_, shard)| *shard != wanted);
-    computed(gather(set, places, read).await?, set.data_shards, wanted).await
+    let answers = first_good(attempts(&places, read), set.data_shards.into(), Duration::MAX, |_| false).await;
+    computed(enough(set, answers)?, set.data_shards, wanted).await
 }
 
-/// Like `restore`, but returns that part of all data shards, and reads no shard twice.
-pub async fn restore_row(
-    set: &ReplicaSet,
-    nodes: Vec<NodeId>,
-    read: impl Fn(NodeId, u8) -> BoxFuture<'static, Result<Bytes>>,
-) -> Result<Vec<Bytes>> {
-    let found = gather(set, places(set, &nodes), read).await?;
+/// Returns the same part of all data shards, from any shards that are as many.
+pub async fn row(set: &ReplicaSet, answers: Answers<Shard>) -> Result<Vec<Bytes>> {
+    let found = enough(set, answers)?;
     let mut row = Vec::with_capacity(found.len());
     for wanted in 0..set.data_shards {
         row.push(match found.iter().find(|(shard, _)| *shard == wanted) {
@@ -43,37 +45,26 @@ pub async fn restore_row(
     Ok(row)
 }
 
-/// Returns as many shards as there are data shards, from the first places that have theirs.
-async fn gather(
-    set: &ReplicaSet,
-    places: Vec<(NodeId, u8)>,
+pub fn attempts(
+    places: &[(NodeId, u8)],
     read: impl Fn(NodeId, u8) -> BoxFuture<'static, Result<Bytes>>,
-) -> Result<Vec<(u8, Bytes)>> {
-    let mut waiting = places.into_iter().map(|(node, shard)| {
-        let read = read(node, shard);
-        async move { (shard, read.await) }
-    });
-    let needed = usize::from(set.data_shards);
-    let mut asked: FuturesUnordered<_> = waiting.by_ref().take(needed).collect();
-    let (mut found, mut kind) = (Vec::with_capacity(needed), None);
-    while found.len() < needed {
-        match asked.next().await {
-            Some((shard, Ok(bytes))) => found.push((shard, bytes)),
-            Some((_, Err(error))) => {
-                kind = Some(worse(kind, error.kind()));
-                asked.extend(waiting.next());
-            }
-            None => {
-                let kind = if found.is_empty() { kind } else { kind.map(|kind| worse(Some(kind), ErrorKind::Corrupt)) };
-                let context = format!("{} of {needed} shards can be read", found.len());
-                return Err(Error::new(kind.unwrap_or(ErrorKind::Unavailable), context));
-            }
-        }
-    }
-    Ok(found)
+) -> Vec<Attempt<Shard>> {
+    let attempt =
+        |(node, shard)| Attempt { node, work: Box::pin(read(node, shard).map_ok(move |bytes| (shard, bytes))) };
+    places.iter().copied().map(attempt).collect()
 }
 
-async fn computed(found: Vec<(u8, Bytes)>, data_shards: u8, wanted: u8) -> Result<Bytes> {
+fn enough(set: &ReplicaSet, Answers { found, faults }: Answers<Shard>) -> Result<Vec<Shard>> {
+    if found.len() == usize::from(set.data_shards) {
+        return Ok(found.into_iter().map(|(_, shard)| shard).collect());
+    }
+    let kind = faults.iter().fold(None, |kind, fault| Some(worse(kind, fault.error.kind())));
+    let kind = if found.is_empty() { kind } else { kind.map(|kind| worse(Some(kind), ErrorKind::Corrupt)) };
+    let context = format!("{} of {} shards can be read", found.len(), set.data_shards);
+    Err(Error::new(kind.unwrap_or(ErrorKind::Unavailable), context))
+}
+
+async fn computed(found: Vec<Shard>, data_shards: u8, wanted: u8) -> Result<Bytes> {
     // A sum takes no longer than a copy. The second parity takes a millisecond, for which small requests must not wait.
     let is_sum = found.iter().all(|(shard, _)| *shard <= data_shards) && wanted <= data_shards;
     let restore = move || Ok(code::restore(&found, data_shards, wanted));

@@ -27,6 +27,8 @@ pub enum Caching {
     Only,
     /// The bytes are likely to be read again soon.
     Keep,
+    /// Like `Keep`, but the kernel does not read ahead.
+    KeepExactly,
     /// The disk is asked even if the bytes are there, and nothing is pushed out of the cache.
     Bypass,
 }
@@ -39,6 +41,10 @@ const SLOW_READ: Duration = Duration::from_millis(5);
 
 /// Such a disk should deliver no byte twice, so its reads go through the page cache for so long. Then it is timed again.
 const SLOW_FOR_MS: u64 = 60_000;
+
+/// Large reads that take so long on average queue at the disk. It has no time to read ahead, because what follows may be
+/// another body, or a shard for which parity is read instead. Where the disk has time, reading ahead saves processor time.
+const BUSY_READ: Duration = Duration::from_millis(20);
 
 /// From a fast disk, a range is cached after so many reads. The cache saves a quarter of a read's processor time, but to
 /// fill it takes that of one to five reads, and pushes other bytes out.
@@ -53,6 +59,8 @@ struct Reads {
     counts: Vec<(u32, u8)>,
     /// Moving average of the time of direct reads, so that a single late one does not make the disk slow.
     direct_time: Duration,
+    /// The same of large reads into the page cache.
+    kept_time: Duration,
     /// When the disk was last found slow, by the wall clock, which may be set back.
     slow_at_ms: Option<u64>,
 }
@@ -60,7 +68,7 @@ struct Reads {
 impl Default for RecentReads {
     fn default() -> Self {
         let counts = vec![(0, 0); 2 * RECENT_READS_MAX];
-        Self(Mutex::new(Reads { counts, direct_time: Duration::ZERO, slow_at_ms: None }))
+        Self(Mutex::new(Reads { counts, direct_time: Duration::ZERO, kept_time: Duration::ZERO, slow_at_ms: None }))
     }
 }
 
@@ -83,6 +91,15 @@ impl RecentReads {
         }
     }
 
+    fn is_busy(&self) -> bool {
+        lock(&self.0).kept_time >= BUSY_READ
+    }
+
+    fn note_kept(&self, took: Duration) {
+        let mut reads = lock(&self.0);
+        reads.kept_time = (reads.kept_time * 7 + took) / 8;
+    }
+
     fn note_direct(&self, took: Duration, now_ms: u64) {
         let mut reads = lock(&self.0);
         reads.direct_time = (reads.direct_time * 7 + took) / 8;
@@ -102,9 +119,13 @@ impl Store {
     pub fn read_with(&self, chunk: ChunkId, range: Range<u32>, caching: Caching) -> Result<Bytes> {
         let clock = &self.environment.clock;
         let begun = clock.now();
+        let keeps_much = caching == Caching::Keep && range.len() >= DIRECT_READ_BYTES_MIN;
+        let caching = if keeps_much && self.recent_reads.is_busy() { Caching::KeepExactly } else { caching };
         let bytes = self.read_of_place(chunk, caching, |_| range.clone())?;
         if caching == Caching::Bypass {
             self.recent_reads.note_direct(clock.now() - begun, clock.unix_ms());
+        } else if keeps_much {
+            self.recent_reads.note_kept(clock.now() - begun);
         }
         Ok(bytes)
     }
@@ -197,6 +218,9 @@ pub fn read_range(file: &dyn DiskFile, chunk: ChunkId, place: Place, range: Rang
     let blocks = Blocks { hasher: BlockHasher::new(chunk), first, count, bytes };
     let offset = place.offset + block_offset(first);
     let stored_bytes = bytes + count * CHECKSUM_BYTES as usize;
+    if caching == Caching::KeepExactly {
+        file.prefetch(offset, stored_bytes);
+    }
     let payload = match (caching == Caching::Bypass).then(|| file.read_direct_at(offset, stored_bytes)).flatten() {
         Some(stored) => blocks.join(stored)?,
         None => blocks.read(file, offset, caching)?,
@@ -224,7 +248,7 @@ impl Blocks {
         match caching {
             Caching::Only if file.read_cached_at(&mut slices, offset) => {}
             Caching::Only => return Err(ReadFault::Unreadable(io::ErrorKind::WouldBlock.into())),
-            Caching::Keep | Caching::Bypass => file.read_vectored_at(&mut slices, offset)?,
+            Caching::Keep | Caching::KeepExactly | Caching::Bypass => file.read_vectored_at(&mut slices, offset)?,
         }
         for (number, (block, checksum)) in (self.first..).zip(payload.chunks(BLOCK_BYTES as usize).zip(checksums)) {
             self.verify(number, block, checksum)?;
@@ -301,7 +325,7 @@ mod tests {
     use std::ops::Range;
 
     use super::Caching::{Bypass, Keep, Only};
-    use super::{DIRECT_READS_MAX, RECENT_READS_MAX, RecentReads, SLOW_FOR_MS, SLOW_READ};
+    use super::{BUSY_READ, DIRECT_READS_MAX, RECENT_READS_MAX, RecentReads, SLOW_FOR_MS, SLOW_READ};
     use crate::id::{BlobId, ChunkId, OwnerKey};
 
     const PIECE: Range<u32> = 0..1 << 20;
@@ -322,6 +346,17 @@ mod tests {
         assert!((3..20 * RECENT_READS_MAX as u32).all(|number| reads.note(chunk(number), &PIECE, now) == Bypass));
         assert_eq!(thrice(0, &PIECE), [Only; 3], "first chunks have their own slots");
         assert_eq!(thrice(1, &PIECE), [Bypass; 3], "it was long ago");
+    }
+
+    #[test]
+    fn a_disk_is_busy_while_most_large_reads_wait() {
+        let reads = RecentReads::default();
+        let after = |(count, took)| {
+            (0..count).for_each(|_| reads.note_kept(took));
+            reads.is_busy()
+        };
+        let phases = [(1, 4 * BUSY_READ), (50, BUSY_READ / 2), (8, 2 * BUSY_READ), (8, BUSY_READ / 20)];
+        assert_eq!(phases.map(after), [false, false, true, false]);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, IoSlice, IoSliceMut};
+use std::num::NonZeroU64;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -50,6 +51,8 @@ pub trait DiskFile: Send + Sync {
     fn read_direct_at(&self, _offset: u64, _bytes: usize) -> Option<Buffer> {
         None
     }
+    /// Asks for these bytes, which are read next. The kernel then does not read beyond them.
+    fn prefetch(&self, _offset: u64, _bytes: usize) {}
     /// Like `read_vectored_at`, without waiting. Returns `false` unless all bytes are in memory.
     fn read_cached_at(&self, _buffers: &mut [IoSliceMut<'_>], _offset: u64) -> bool {
         false
@@ -183,6 +186,13 @@ impl DiskFile for RealFile {
         direct::read(&self.path, offset, bytes)
     }
 
+    fn prefetch(&self, offset: u64, bytes: usize) {
+        if let Some(bytes) = NonZeroU64::new(bytes as u64) {
+            // The read reports what is wrong with the file.
+            let _ = rustix::fs::fadvise(&self.file, offset, Some(bytes), rustix::fs::Advice::WillNeed);
+        }
+    }
+
     fn read_cached_at(&self, buffers: &mut [IoSliceMut<'_>], offset: u64) -> bool {
         self.has_cached_reads && cached::read(&self.file, buffers, offset)
     }
@@ -227,10 +237,35 @@ impl ProcessLock {
 
 #[cfg(test)]
 mod tests {
+    use std::fs::File;
+    use std::io::IoSliceMut;
     use std::path::Path;
     use std::process::Command;
 
-    use super::{FileSystem, RealDisk};
+    use super::{FileSystem, OpenMode, RealDisk};
+
+    #[test]
+    fn nothing_is_read_beyond_what_was_prefetched() {
+        const BLOCK: usize = 64 << 10;
+        let directory = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).expect("directory");
+        let path = directory.path().join("extent");
+        std::fs::write(&path, vec![7; 8 * BLOCK]).expect("file");
+        let written = File::open(&path).expect("opens");
+        written.sync_data().expect("syncs");
+        rustix::fs::fadvise(&written, 0, None, rustix::fs::Advice::DontNeed).expect("forgets");
+        let file = RealDisk.open(&path, OpenMode::Read).expect("opens");
+        let is_cached = |at: usize| file.read_cached_at(&mut [IoSliceMut::new(&mut [0])], at as u64);
+        let was_cached = is_cached(2 * BLOCK);
+        for offset in [0, BLOCK as u64] {
+            file.prefetch(offset, BLOCK);
+            file.read_at(&mut vec![0; BLOCK], offset).expect("reads");
+        }
+        if was_cached || !is_cached(0) {
+            println!("NOT TESTED: the file system does not forget, or does not say what is cached");
+            return;
+        }
+        assert!(!is_cached(2 * BLOCK));
+    }
 
     #[test]
     fn the_size_of_a_disk_is_what_df_calls_used_and_available() {

@@ -2,11 +2,12 @@
 
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -263,6 +264,101 @@ async fn a_slow_shard_is_restored_only_if_the_others_are_faster() {
     // The first read shows that all are slow.
     read().await;
     assert_eq!(read().await.0, 8 * 3);
+}
+
+/// Lets the nodes with shards take one read after the other, each for this time.
+fn queue_reads(nodes: &TestNodes, ids: impl IntoIterator<Item = u64>, each: Duration) {
+    for id in ids {
+        let (prompt, disk) = (nodes.node(id).data.handlers(Handlers::new()), Arc::new(tokio::sync::Mutex::new(())));
+        let queued = move |from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
+            let (answer, disk) = (prompt.handle(from, Method::CHUNK_READ, request), disk.clone());
+            Box::pin(async move {
+                let _turn = disk.lock().await;
+                sleep(each).await;
+                answer.await
+            })
+        };
+        nodes.network.serve(NodeId(id), Handlers::new().with(Method::CHUNK_READ, queued));
+    }
+}
+
+const BUSY: Duration = Duration::from_millis(35);
+const BUSY_CHUNKS: u32 = 30;
+
+/// Reads the whole body at a node. Returns how many shards were read for it, and how long it took.
+async fn timed_read(nodes: &TestNodes, id: u64, (content, body): &(Content, Bytes)) -> (u64, Duration) {
+    let (before, begun) = (reads(nodes), Instant::now());
+    let pieces = nodes.node(id).data.client().read(content, body.len() as u64, 0..body.len() as u64);
+    // Pieces that are kept would keep their permits.
+    assert!(pieces.map_ok(|piece| piece.to_vec()).try_concat().await.expect("reads") == *body);
+    (reads(nodes) - before, begun.elapsed())
+}
+
+/// Stores a body on nodes 1 to 5, of which the node `reader` knows that the others are busy.
+async fn on_busy_disks(nodes: &TestNodes, reader: u64) -> (Content, Bytes) {
+    let stored = in_shards(nodes, CHUNK_BYTES, (BUSY_CHUNKS * CHUNK_BYTES) as usize).await;
+    queue_reads(nodes, (1..=5).filter(|id| *id != reader), BUSY);
+    timed_read(nodes, reader, &stored).await;
+    stored
+}
+
+#[tokio::test(start_paused = true)]
+async fn disks_with_parity_help_busy_ones_and_are_left_alone_otherwise() {
+    let nodes = TestNodes::start(6, 3).await;
+    let stored = on_busy_disks(&nodes, 6).await;
+    let (before, begun) = (reads(&nodes), Instant::now());
+    join_all([(); 3].map(|()| timed_read(&nodes, 6, &stored))).await;
+    let extra = reads(&nodes) - before - 3 * u64::from(BUSY_CHUNKS) * 3;
+    assert!(extra <= 3, "{extra} reads were hedged, more than while the queues build up");
+    let (time, without_parity) = (begun.elapsed(), 3 * BUSY * BUSY_CHUNKS);
+    assert!(time <= without_parity * 3 / 4, "{time:?} of {without_parity:?}");
+
+    queue_reads(&nodes, 1..=5, Duration::ZERO);
+    timed_read(&nodes, 6, &stored).await;
+    let parity_reads = || [4, 5].map(|id| nodes.node(id).engine.chunk_store().status().reads);
+    let before = parity_reads();
+    timed_read(&nodes, 6, &stored).await;
+    assert_eq!(parity_reads(), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_disk_that_stops_answering_is_not_waited_for() {
+    let nodes = TestNodes::start(6, 3).await;
+    let stored = on_busy_disks(&nodes, 6).await;
+    queue_reads(&nodes, [2], Duration::from_secs(3600));
+    let (count, time) = timed_read(&nodes, 6, &stored).await;
+    assert!(count < 4 * u64::from(BUSY_CHUNKS), "{count} reads: parity takes the place of the one shard");
+    assert!(time < 2 * BUSY * BUSY_CHUNKS, "{time:?}");
+
+    queue_reads(&nodes, [2], BUSY);
+    let of_node = || nodes.node(2).engine.chunk_store().status().reads;
+    sleep(Duration::from_secs(1)).await;
+    let before = of_node();
+    timed_read(&nodes, 6, &stored).await;
+    assert_eq!(of_node() - before, u64::from(BUSY_CHUNKS), "it is asked again");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shard_that_is_missed_beside_busy_disks_is_repaired() {
+    let nodes = TestNodes::start(5, 3).await;
+    let stored = on_busy_disks(&nodes, 2).await;
+    let (node, Content::Blob { blob, .. }) = (nodes.node(2), &stored.0) else { panic!("has chunks") };
+    node.engine.chunk_store().free(blob.shard(1)).await.expect("frees");
+    timed_read(&nodes, 2, &stored).await;
+    assert_eq!(node.data.replication_status().repair.queued, u64::from(BUSY_CHUNKS));
+}
+
+#[tokio::test(start_paused = true)]
+async fn readers_of_busy_disks_leave_large_pieces_to_those_that_come_later() {
+    let nodes = TestNodes::start(6, 3).await;
+    let (content, body) = on_busy_disks(&nodes, 6).await;
+    let mut readers = Vec::new();
+    for number in 0..9 {
+        let mut stream = nodes.node(6).data.client().read(&content, body.len() as u64, 0..body.len() as u64);
+        let piece = stream.next().await.expect("begins").expect("reads");
+        assert_eq!(piece.len() as u32, code::shard_bytes(CHUNK_BYTES, 3), "reader {number}");
+        readers.push((stream, piece));
+    }
 }
 
 fn delay_reads(nodes: &TestNodes, id: u64, delay: Duration) {

@@ -1,5 +1,5 @@
 //! Reads a range of a chunk that is divided into shards: from the nodes that have these shards, or restored from others if
-//! one is slow or does not have it.
+//! one is slow, is busy or does not have it.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -8,9 +8,9 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, try_join_all};
 
 use super::Sources;
-use super::hedging::Attempt;
 use crate::data::chunk_message::ChunkPiece;
 use crate::data::code::shard_bytes;
+use crate::data::hedging::Attempt;
 use crate::data::replica_map::ReplicaSet;
 use crate::data::shards;
 use crate::error::{Error, ErrorKind, Result};
@@ -22,6 +22,22 @@ struct Columns {
     set: Arc<ReplicaSet>,
     chunk: ChunkId,
     range: Range<u32>,
+}
+
+impl Columns {
+    fn shard(&self, number: u8) -> ChunkId {
+        self.chunk.blob().shard(number).chunk(self.chunk.number())
+    }
+}
+
+/// The nodes and shards of a volume, in the order in which they are asked. All rows of a chunk have the same, so that a disk
+/// reads its shard without seeking.
+#[derive(Clone)]
+pub struct RowSources {
+    set: Arc<ReplicaSet>,
+    places: Vec<(NodeId, u8)>,
+    /// A node with a data shard is down, and not just busy.
+    pub lacks_data: bool,
 }
 
 impl Sources {
@@ -44,13 +60,45 @@ impl Sources {
         Ok(if pieces.len() == 1 { pieces.remove(0) } else { pieces.concat().into() })
     }
 
+    pub(super) fn row_sources(&self, set: Arc<ReplicaSet>) -> Option<RowSources> {
+        let data = || set.voters.iter().take(set.data_shards.into());
+        let lacks_data = data().any(|node| !self.is_up(*node));
+        if !lacks_data && !data().any(|node| self.loads.is_busy(*node)) {
+            return None;
+        }
+        let mut places: Vec<(NodeId, u8)> = set.voters.iter().copied().zip(0..).collect();
+        // Parity has to be computed with, the second one longer: it is read if that saves waiting for one or two reads more.
+        let cost = |shard: u8| usize::from((shard + 1).saturating_sub(set.data_shards));
+        places.sort_by_cached_key(|(node, shard)| {
+            (!self.is_up(*node), self.loads.is_lagging(*node), self.loads.pending(*node) + cost(*shard))
+        });
+        Some(RowSources { set, places, lacks_data })
+    }
+
     /// Returns the same range of all data shards of a chunk.
-    pub(super) async fn read_row(&self, set: Arc<ReplicaSet>, chunk: ChunkId, range: Range<u32>) -> Result<Vec<Bytes>> {
-        // Data shards stay before parity, which would have to be computed with.
-        let mut nodes = set.voters.clone();
-        nodes.sort_by_key(|node| !self.is_up(*node));
-        let columns = Columns { set, chunk, range };
-        shards::restore_row(&columns.set, nodes, |node, shard| self.shard_at(&columns, node, shard)).await
+    pub(super) async fn read_row(&self, sources: RowSources, chunk: ChunkId, range: Range<u32>) -> Result<Vec<Bytes>> {
+        let RowSources { set, places, .. } = sources;
+        let (columns, needed) = (Columns { set: set.clone(), chunk, range }, usize::from(set.data_shards));
+        let attempts = shards::attempts(&places, |node, shard| self.shard_at(&columns, node, shard));
+        // One more read helps only if a few disks are slow, and not all.
+        let helps = |next, waited| {
+            let up: Vec<NodeId> = set.voters.iter().copied().filter(|node| self.is_up(*node)).collect();
+            up.contains(&next)
+                && self.loads.are_faster(&[next], 1, waited)
+                && self.loads.are_faster(&up, needed, waited)
+        };
+        let answers = self.hedged(attempts, needed, helps).await;
+        if answers.found.len() == needed {
+            let is_found = |shard: &u8| answers.found.iter().any(|(_, (found, _))| found == shard);
+            for (node, shard) in places.iter().take(needed).filter(|(_, shard)| !is_found(shard)) {
+                if answers.faults.iter().all(|fault| fault.node != *node) {
+                    self.loads.note_overtaken(*node);
+                } else if *node == self.node {
+                    self.repair_if_bad_here(&answers.faults, columns.shard(*shard));
+                }
+            }
+        }
+        shards::row(&set, answers).await
     }
 
     pub(super) fn is_up(&self, node: NodeId) -> bool {
@@ -64,11 +112,7 @@ impl Sources {
         let direct = self.is_up(node).then(|| Attempt { node, work: self.shard_at(&columns, node, number) });
         match self.first_good(&columns.set, direct.into_iter().chain([restored]).collect()).await {
             Ok((bytes, _, faults)) => {
-                let is_bad = |kind| matches!(kind, ErrorKind::NotFound | ErrorKind::Corrupt);
-                if node == self.node && faults.iter().any(|fault| is_bad(fault.error.kind())) {
-                    self.counters.count_bad_local_read();
-                    self.repairs.add_damaged(columns.chunk.blob().shard(number).chunk(columns.chunk.number()));
-                }
+                self.repair_if_bad_here(&faults, columns.shard(number));
                 Ok(bytes)
             }
             Err(faults) => {
@@ -81,7 +125,7 @@ impl Sources {
     }
 
     fn shard_at(&self, columns: &Columns, node: NodeId, number: u8) -> BoxFuture<'static, Result<Bytes>> {
-        let chunk = columns.chunk.blob().shard(number).chunk(columns.chunk.number());
+        let chunk = columns.shard(number);
         self.chunk_at(node, chunk, columns.range.clone(), ChunkPiece::of_range(chunk, columns.range.clone()))
     }
 

@@ -1,0 +1,148 @@
+//! How busy each disk is, as the reads of this node show it.
+//! Does not own: which disks are asked because of it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::id::NodeId;
+
+/// After this time another source is asked, however slow it has been.
+const PATIENCE_MAX: Duration = Duration::from_secs(2);
+
+/// Pieces take so long on average only if they wait for the disk or the network. With half of it, those that wait for a core
+/// would count, which parity only slows down.
+const BUSY_READ: Duration = Duration::from_millis(30);
+
+/// A disk that was overtaken is asked last for so long. One that stays slow then delays few reads.
+const LAGGING_FOR: Duration = Duration::from_secs(1);
+
+/// Cheap to clone; all clones share their state.
+#[derive(Clone, Default)]
+pub struct Loads(Arc<Mutex<BTreeMap<NodeId, Load>>>);
+
+#[derive(Default)]
+struct Load {
+    /// Reads that have not ended.
+    pending: usize,
+    /// Moving average of the time of a read.
+    usual: Duration,
+    /// The longest recent read, and when it was noted.
+    longest: Option<(Duration, Instant)>,
+    overtaken_at: Option<Instant>,
+}
+
+impl Loads {
+    /// Counts the read from its first poll until it ends or is given up.
+    pub fn timed<T>(&self, node: NodeId, read: impl Future<Output = T> + Send + 'static) -> BoxFuture<'static, T> {
+        let loads = self.clone();
+        Box::pin(async move {
+            loads.0.lock().entry(node).or_default().pending += 1;
+            let _timer = Timer { loads, node, begun: Instant::now() };
+            read.await
+        })
+    }
+
+    pub fn pending(&self, node: NodeId) -> usize {
+        self.0.lock().get(&node).map_or(0, |load| load.pending)
+    }
+
+    /// Notes that a node which was asked later answered first.
+    pub fn note_overtaken(&self, node: NodeId) {
+        self.0.lock().entry(node).or_default().overtaken_at = Some(Instant::now());
+    }
+
+    pub fn is_lagging(&self, node: NodeId) -> bool {
+        self.0.lock().get(&node).and_then(|load| load.overtaken_at).is_some_and(|at| at.elapsed() < LAGGING_FOR)
+    }
+
+    pub fn is_busy(&self, node: NodeId) -> bool {
+        self.0.lock().get(&node).is_some_and(|load| load.usual >= BUSY_READ)
+    }
+
+    /// Returns whether `needed` of the other nodes are likely to answer in half the time that a read has waited. If all
+    /// disks are busy, more reads would only make all of them wait longer.
+    pub fn are_faster(&self, others: &[NodeId], needed: usize, waited: Duration) -> bool {
+        let loads = self.0.lock();
+        let is_faster = |node: &&NodeId| loads.get(node).is_none_or(|load| load.longest() * 2 <= waited);
+        waited >= PATIENCE_MAX || others.iter().filter(is_faster).count() >= needed
+    }
+}
+
+impl Load {
+    /// A read counts half after each second.
+    fn longest(&self) -> Duration {
+        self.longest.map_or(Duration::ZERO, |(time, at)| time.mul_f64(0.5_f64.powf(at.elapsed().as_secs_f64())))
+    }
+}
+
+struct Timer {
+    loads: Loads,
+    node: NodeId,
+    begun: Instant,
+}
+
+impl Drop for Timer {
+    fn drop(&mut self) {
+        let time = self.begun.elapsed();
+        if let Some(load) = self.loads.0.lock().get_mut(&self.node) {
+            load.pending -= 1;
+            load.usual = (load.usual * 7 + time) / 8;
+            load.longest = Some((time.max(load.longest()), Instant::now()));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use futures::FutureExt;
+    use tokio::time::sleep;
+
+    use super::Loads;
+    use crate::id::NodeId;
+
+    #[tokio::test(start_paused = true)]
+    async fn nodes_that_were_slow_lately_are_not_faster() {
+        let (loads, ms) = (Loads::default(), Duration::from_millis);
+        let read = |node, time| loads.timed(NodeId(node), sleep(ms(time)));
+        let faster = |needed, waited| loads.are_faster(&[NodeId(1), NodeId(2)], needed, ms(waited));
+        assert!(faster(2, 50));
+        read(1, 200).await;
+        read(1, 30).await;
+        assert_eq!([faster(1, 50), faster(2, 50), faster(2, 350), faster(2, 400)], [true, false, false, true]);
+        sleep(ms(3000)).await;
+        assert!(faster(2, 50), "it was long ago");
+        assert!(tokio::time::timeout(ms(9000), read(2, 10_000)).await.is_err());
+        assert_eq!([faster(2, 1999), faster(2, 2000)], [false, true], "a read that was given up counts");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_is_busy_while_most_of_its_reads_are_slow() {
+        let (loads, node) = (Loads::default(), NodeId(1));
+        let mut seen = Vec::new();
+        for (count, ms) in [(1, 200), (20, 15), (8, 60), (8, 0)] {
+            for _ in 0..count {
+                loads.timed(node, async move { sleep(Duration::from_millis(ms)).await }).await;
+            }
+            seen.push(loads.is_busy(node));
+        }
+        assert_eq!(seen, [false, false, true, false]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_read_is_pending_from_its_start_until_it_is_given_up() {
+        let (loads, node) = (Loads::default(), NodeId(1));
+        let mut read = loads.timed(node, sleep(Duration::from_secs(1)));
+        assert_eq!(loads.pending(node), 0, "a hedge that is not needed");
+        assert!(read.as_mut().now_or_never().is_none());
+        assert_eq!([loads.pending(node), loads.pending(NodeId(2))], [1, 0]);
+        drop(read);
+        assert_eq!(loads.pending(node), 0);
+    }
+}
