@@ -46,6 +46,29 @@ mod tests {
     use rustix::fs::Advice;
 
     use super::{is_cached, prepare, read};
+    use crate::env::{FileSystem, OpenMode, RealDisk};
+
+    #[test]
+    fn nothing_is_read_beyond_what_was_prefetched() {
+        const BLOCK: usize = 64 << 10;
+        let directory = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).expect("directory");
+        let path = directory.path().join("extent");
+        std::fs::write(&path, vec![7; 8 * BLOCK]).expect("file");
+        let file = File::open(&path).expect("opens");
+        file.sync_data().expect("syncs");
+        rustix::fs::fadvise(&file, 0, None, Advice::DontNeed).expect("forgets");
+        let has_third_block = || is_cached(&file, 2 * BLOCK as u64, 1);
+        if has_third_block().unwrap_or(true) {
+            println!("NOT TESTED: the file system does not forget, or does not say what is cached");
+            return;
+        }
+        let extent = RealDisk.open(&path, OpenMode::Read).expect("opens");
+        for offset in [0, BLOCK as u64] {
+            extent.prefetch(offset, BLOCK);
+            extent.read_at(&mut vec![0; BLOCK], offset).expect("reads");
+        }
+        assert!(!has_third_block().expect("counts"));
+    }
 
     #[test]
     fn only_what_is_in_memory_is_read_and_the_disk_is_not_asked_for_the_rest() {

@@ -237,35 +237,10 @@ impl ProcessLock {
 
 #[cfg(test)]
 mod tests {
-    use std::fs::File;
-    use std::io::IoSliceMut;
     use std::path::Path;
     use std::process::Command;
 
-    use super::{FileSystem, OpenMode, RealDisk};
-
-    #[test]
-    fn nothing_is_read_beyond_what_was_prefetched() {
-        const BLOCK: usize = 64 << 10;
-        let directory = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).expect("directory");
-        let path = directory.path().join("extent");
-        std::fs::write(&path, vec![7; 8 * BLOCK]).expect("file");
-        let written = File::open(&path).expect("opens");
-        written.sync_data().expect("syncs");
-        rustix::fs::fadvise(&written, 0, None, rustix::fs::Advice::DontNeed).expect("forgets");
-        let file = RealDisk.open(&path, OpenMode::Read).expect("opens");
-        let is_cached = |at: usize| file.read_cached_at(&mut [IoSliceMut::new(&mut [0])], at as u64);
-        let was_cached = is_cached(2 * BLOCK);
-        for offset in [0, BLOCK as u64] {
-            file.prefetch(offset, BLOCK);
-            file.read_at(&mut vec![0; BLOCK], offset).expect("reads");
-        }
-        if was_cached || !is_cached(0) {
-            println!("NOT TESTED: the file system does not forget, or does not say what is cached");
-            return;
-        }
-        assert!(!is_cached(2 * BLOCK));
-    }
+    use super::{FileSystem, RealDisk};
 
     #[test]
     fn the_size_of_a_disk_is_what_df_calls_used_and_available() {

@@ -284,6 +284,8 @@ fn queue_reads(nodes: &TestNodes, ids: impl IntoIterator<Item = u64>, each: Dura
 
 const BUSY: Duration = Duration::from_millis(35);
 const BUSY_CHUNKS: u32 = 30;
+/// More than a reader gets at once without a permit.
+const BUSY_SHARD_BYTES: u32 = 40_000;
 
 /// Reads the whole body at a node. Returns how many shards were read for it, and how long it took.
 async fn timed_read(nodes: &TestNodes, id: u64, (content, body): &(Content, Bytes)) -> (u64, Duration) {
@@ -296,7 +298,7 @@ async fn timed_read(nodes: &TestNodes, id: u64, (content, body): &(Content, Byte
 
 /// Stores a body on nodes 1 to 5, of which the node `reader` knows that the others are busy.
 async fn on_busy_disks(nodes: &TestNodes, reader: u64) -> (Content, Bytes) {
-    let stored = in_shards(nodes, CHUNK_BYTES, (BUSY_CHUNKS * CHUNK_BYTES) as usize).await;
+    let stored = in_shards(nodes, 3 * BUSY_SHARD_BYTES, (BUSY_CHUNKS * 3 * BUSY_SHARD_BYTES) as usize).await;
     queue_reads(nodes, (1..=5).filter(|id| *id != reader), BUSY);
     timed_read(nodes, reader, &stored).await;
     stored
@@ -353,10 +355,10 @@ async fn readers_of_busy_disks_leave_large_pieces_to_those_that_come_later() {
     let nodes = TestNodes::start(6, 3).await;
     let (content, body) = on_busy_disks(&nodes, 6).await;
     let mut readers = Vec::new();
-    for number in 0..9 {
+    for number in 0..8 {
         let mut stream = nodes.node(6).data.client().read(&content, body.len() as u64, 0..body.len() as u64);
         let piece = stream.next().await.expect("begins").expect("reads");
-        assert_eq!(piece.len() as u32, code::shard_bytes(CHUNK_BYTES, 3), "reader {number}");
+        assert_eq!(piece.len() as u32, BUSY_SHARD_BYTES, "reader {number}");
         readers.push((stream, piece));
     }
 }
