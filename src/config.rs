@@ -95,10 +95,11 @@ impl Config {
         }));
 
         let mut config = Self::default();
-        for assignment in assignments {
-            if let Err(problem) = config.assign(&assignment) {
-                problems.push(problem);
-            }
+        problems.extend(assignments.iter().filter_map(|assignment| config.assign(assignment).err()));
+        let is_set = |path| assignments.iter().any(|assignment| assignment.path == path);
+        if is_set("storage.repair_bytes_per_second") && !is_set("storage.repair_idle_bytes_per_second") {
+            // The limit may protect a link or a disk that others use, too.
+            config.storage.repair_idle_bytes_per_second = config.storage.repair_bytes_per_second;
         }
         // Conflicts between values are only checked if each value is valid on its own.
         if problems.is_empty() {

@@ -8,6 +8,7 @@ pub mod connection;
 pub mod cors;
 pub mod front;
 pub mod listener;
+mod noted_body;
 pub mod proxies;
 mod s3;
 pub mod tls;

@@ -32,6 +32,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use futures::future::join_all;
+use onggi_cluster::ThisHost;
 use onggi_cluster::peer::LocalNodes;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -123,7 +124,7 @@ impl Node {
         let directories = directories::classify(&given, replaced)?;
         let certificates = Certificates::load(certificate_source(&config, &directories)?)?;
 
-        let (nodes, roster) = (LocalNodes::default(), Roster::default());
+        let (nodes, roster, this_host) = (LocalNodes::default(), Roster::default(), ThisHost::default());
         let system = Arc::new(HostSystem::new(roster.clone(), config.node.data_dir.clone(), certificates.clone()));
         let metrics = Arc::new(Metrics::new(vec![
             Box::new(EngineMetrics::new(roster.clone())),
@@ -144,11 +145,11 @@ impl Node {
         let pages = Pages { system: system.clone(), metrics: metrics.clone() };
         let web_port = WebPort { roster: roster.clone(), system: system.clone(), pages };
         let observers = Arc::new(Observers { metrics: metrics.clone(), recent: system.recent() });
-        let front = Front::new(web_port, &config.gateway, observers);
+        let front = Front::new(web_port, &config.gateway, observers, this_host.clone());
         early.web.spawn("web listener", |stop| web.run(front, stop));
 
         let (memory, drive, key) = (SharedMemory::new(&config), options::drive(&config), OnceLock::new());
-        let parts = HostParts { config, bound, nodes, memory, drive, system, metrics, roster, key };
+        let parts = HostParts { config, bound, nodes, this_host, memory, drive, system, metrics, roster, key };
         match Self::start_host(parts, directories, join_token, s3).await {
             Ok(started) => Ok(started.with(early)),
             Err(error) => {
@@ -171,13 +172,14 @@ impl Node {
             member::join_if_asked(&config, first, bound, join_token.as_ref()).await?;
         }
         system.enter(Phase::Opening);
-        let (roster, metrics) = (parts.roster.clone(), parts.metrics.clone());
+        let (roster, metrics, this_host) = (parts.roster.clone(), parts.metrics.clone(), parts.this_host.clone());
         let (host, arriving) = Host::open(parts, directories).await?;
         system.enter(Phase::TakingPlace);
         let first = roster.serving().context("no disk is in use")?;
         let mut s3_part = Part::new();
         let s3_port = S3Port { roster, first, system: system.clone() };
-        let front = Front::new(s3_port, &config.gateway, Arc::new(Observers { metrics, recent: system.recent() }));
+        let observers = Arc::new(Observers { metrics, recent: system.recent() });
+        let front = Front::new(s3_port, &config.gateway, observers, this_host);
         s3_part.spawn("s3 listener", |stop| s3.run(front, stop));
         match Self::take_requests(&config, &host, arriving, &system).await {
             Ok(root_key) => {

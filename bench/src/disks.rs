@@ -2,10 +2,11 @@
 //! per second, and what clients see when a disk is lost.
 //! Owns: the order of the steps and the table. The servers have their defaults. They take turns at each load, in the
 //! order A, B, B, A, so that disks whose speed drifts favour neither.
-//! Does not own: processes and directories (`server`), clients that fill the disks or watch for gaps (`probes`), the
-//! load (`s3`).
+//! Does not own: processes and directories (`server`), clients that fill the disks or watch for gaps (`probes`),
+//! watching a rebuild (`rebuilds`), the load (`s3`).
 
 mod probes;
+mod rebuilds;
 mod server;
 
 use std::path::PathBuf;
@@ -14,7 +15,6 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use futures::future::try_join_all;
 use serde::Serialize;
-use tokio::time::Instant;
 
 use crate::endpoint::Endpoint;
 use crate::s3::{LoadOptions, Report, StoredObjects, parse_bytes};
@@ -35,9 +35,8 @@ const SMALL_PUTS_PER_SECOND: f64 = 500.0;
 const PART_OF_FREE_SPACE: u64 = 32;
 /// Time after which the loss of a disk has been noticed and groups have new leaders.
 const AFTERMATH: Duration = Duration::from_secs(4);
-/// All runs without a disk should end before Onggi begins to rebuild it, 30 s after the loss. MinIO rebuilds nothing while
-/// a disk is absent, and would be slowed down, too.
-const DEGRADED_SECONDS_MAX: f64 = 2.0;
+/// MinIO rebuilds nothing while a disk is absent. Onggi's rebuild would slow it down, and end before the last run.
+const HARDLY_ANY_REBUILD: &str = "storage.repair_bytes_per_second=1MiB";
 
 #[derive(clap::Args)]
 pub struct DisksOptions {
@@ -65,10 +64,11 @@ pub struct DisksOptions {
     /// First store objects until the disks are full. This takes as long as writing to all of them.
     #[arg(long)]
     fill: bool,
-    /// After each load, lose the last disk, and measure again in the half minute before Onggi rebuilds it.
+    /// After each load, lose the last disk, and measure again. Onggi's rebuild is held to 1 MiB/s meanwhile.
     #[arg(long)]
     lose: bool,
-    /// Store so much in a new Onggi, lose the last disk, and measure its rebuild with only small writes beside it.
+    /// Store so much, lose the last disk, and measure its rebuild, for which MinIO gets an empty disk at once. Then
+    /// measure small writes beside another rebuild of Onggi, which must outlast them: try 6GiB with --seconds 5.
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     rebuild: Option<u64>,
 }
@@ -129,6 +129,9 @@ pub async fn run(options: &DisksOptions) -> anyhow::Result<Comparison> {
             results.fail("room and rebuild", &error);
         }
     }
+    if options.lose {
+        setups.iter_mut().for_each(|setup| setup.settings.insert(0, HARDLY_ANY_REBUILD.into()));
+    }
     let mut failures = Vec::new();
     for load in LOADS.iter().filter(|load| options.sizes.is_empty() || options.sizes.contains(&load.bytes)) {
         if let Err(error) = measure(&setups, options, load, &mut results).await {
@@ -146,8 +149,10 @@ async fn measure_alone(setup: &Setup, options: &DisksOptions, results: &mut Resu
         let server = Server::start(setup).await?;
         results.add("room for one user, GiB", probes::room_gib(&server.endpoint).await?);
     }
-    if let Some(bytes) = options.rebuild.filter(|_| setup.product == Product::Onggi) {
-        rebuild(&Server::start(setup).await?, bytes, options.seconds, results).await?;
+    let Some(bytes) = options.rebuild else { return Ok(()) };
+    rebuild(&Server::start(setup).await?, bytes, results).await?;
+    if setup.product == Product::Onggi {
+        writes_beside_rebuild(&Server::start(setup).await?, bytes, options.seconds, results).await?;
     }
     Ok(())
 }
@@ -178,7 +183,7 @@ async fn measure(setups: &[Setup], options: &DisksOptions, load: &Load, results:
     for (gap, results) in try_join_all(gaps).await?.into_iter().zip(&mut *results) {
         results.add(&format!("disk lost after {}: longest time without a PUT, ms", load.name), gap.as_secs_f64() * 1e3);
     }
-    let seconds = options.seconds.min(DEGRADED_SECONDS_MAX);
+    let seconds = options.seconds;
     let get = async |at: usize| stored[at].get(&servers[at].endpoint, count, seconds).await;
     in_turns(&format!("disk lost: GET {}", load.name), results, get).await?;
     let put = async |at: usize| Ok(StoredObjects::put(&servers[at].endpoint, load.puts(seconds, bytes_max)).await?.1);
@@ -227,27 +232,33 @@ async fn in_turns(
     Ok(runs.iter().flatten().map(|run| run.failures).sum())
 }
 
-async fn rebuild(server: &Server, bytes: u64, seconds: f64, results: &mut Results) -> anyhow::Result<()> {
-    let monitor = server.monitor.clone().context("this release does not report its copies")?;
+/// Measures the time from the loss of a disk until nothing is missing, without clients.
+async fn rebuild(server: &Server, bytes: u64, results: &mut Results) -> anyhow::Result<()> {
     let (objects, _) = StoredObjects::put(&server.endpoint, REBUILT.puts(f64::from(u16::MAX), bytes)).await?;
+    rustix::fs::sync();
+    let rebuilt = rebuilds::lose_disk_and_wait(server).await?;
+    results.add("rebuild: lost MiB", rebuilt.lost_bytes as f64 / f64::from(1 << 20));
+    results.add("rebuild: s from the loss to its begin", rebuilt.begun.as_secs_f64());
+    results.add("rebuild: s from the loss to its end", rebuilt.ended.as_secs_f64());
+    results.add("rebuild: written per lost byte", rebuilt.written_bytes as f64 / rebuilt.lost_bytes as f64);
+    results.add("rebuild: objects read back whole, %", whole_percent(&server.endpoint, &objects).await?);
+    Ok(())
+}
+
+async fn writes_beside_rebuild(server: &Server, bytes: u64, seconds: f64, results: &mut Results) -> anyhow::Result<()> {
+    let monitor = server.monitor.as_ref().context("this release does not report its copies")?;
+    StoredObjects::put(&server.endpoint, REBUILT.puts(f64::from(u16::MAX), bytes)).await?;
+    rustix::fs::sync();
     let small = async || {
         let puts = LoadOptions { rate: Some(SMALL_PUTS_PER_SECOND), ..LOADS[0].puts(seconds, u64::MAX) };
         anyhow::Ok(StoredObjects::put(&server.endpoint, puts).await?.1)
     };
     results.add_runs("before a rebuild: PUT 4 KiB", &[small().await?]);
-    let mut before = monitor.stored_bytes().await?;
-    let lost_bytes = before.pop().context("the server has no disk")?;
     server.lose_disk()?;
+    probes::longest_gap(&server.endpoint, BUCKET, AFTERMATH).await?;
     monitor.wait_for_move().await?;
-    let begun = Instant::now();
     results.add_runs("during a rebuild: PUT 4 KiB", &[small().await?]);
     ensure!(monitor.is_moving().await?, "the rebuild was too short for the small writes: store more");
-    let time = monitor.clone().repaired_after(begun).await?;
-    let after: u64 = monitor.stored_bytes().await?.iter().take(before.len()).sum();
-    results.add("rebuild: lost MiB", lost_bytes as f64 / f64::from(1 << 20));
-    results.add("rebuild: s", time.as_secs_f64());
-    results.add("rebuild: written per lost byte", (after - before.iter().sum::<u64>()) as f64 / lost_bytes as f64);
-    results.add("rebuild: objects read back whole, %", whole_percent(&server.endpoint, &objects).await?);
     Ok(())
 }
 

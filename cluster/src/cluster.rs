@@ -18,6 +18,7 @@ use crate::client::placement::{Placement, PlacementView};
 use crate::cluster::start::background::Tasks;
 use crate::data::{DataClient, DataNode, ReplicationStatus, SweepStatus, ask_fill_report};
 use crate::error::Result;
+use crate::hosts::ThisHost;
 use crate::id::{GroupId, NodeId};
 use crate::keepers::lifecycle::{LifecycleKeeper, LifecycleStatus};
 use crate::membership::Membership;
@@ -78,6 +79,7 @@ struct ClusterParts {
     engine: Arc<StorageEngine>,
     repair_is_held: Arc<AtomicBool>,
     gone: GoneNodes,
+    host: ThisHost,
     safety: SafetyOptions,
     tasks: Tasks,
 }
@@ -189,7 +191,14 @@ impl Cluster {
     /// Returns what may fail at this moment, as far as this node knows.
     pub fn safety(&self) -> Safety {
         let rooms = self.inner.data.rooms();
-        Safety::of(&self.placement(), self.inner.safety, |node| self.is_up(node), |node| rooms.of(node))
+        // While clients are idle, all disks are faster than the limit by about as much as this one.
+        let rate = self.inner.safety.repair_bytes_per_second.max(self.inner.data.repaired_bytes_per_second());
+        let options = SafetyOptions { repair_bytes_per_second: rate, ..self.inner.safety };
+        Safety::of(&self.placement(), options, |node| self.is_up(node), |node| rooms.of(node))
+    }
+
+    pub fn this_host(&self) -> &ThisHost {
+        &self.inner.host
     }
 
     /// Returns what remains to be copied until every group is on its target nodes, as reported by the nodes that

@@ -6,6 +6,7 @@ pub mod client;
 mod cluster;
 pub mod data;
 mod format_level;
+mod hosts;
 pub mod keepers;
 pub mod key_ring;
 pub mod membership;
@@ -33,4 +34,5 @@ pub use data::{
     SweepStatus,
 };
 pub use error::{Error, ErrorKind, Result};
+pub use hosts::ThisHost;
 pub use raft::{GroupStatus, LOG_DIRECTIVES, RaftOptions};

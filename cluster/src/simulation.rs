@@ -237,6 +237,13 @@ fn without_trouble_everything_is_answered() {
 }
 
 #[test]
+fn a_disk_that_its_host_gave_up_is_rebuilt_at_once_and_a_silent_one_later() {
+    for is_given_up in [true, false] {
+        testing::simulate(3, async || failing_disks::check_begin_of_rebuild(Scenario::of_seed(3), is_given_up).await);
+    }
+}
+
+#[test]
 fn whatever_happens_nothing_acknowledged_is_lost_and_all_is_well_in_the_end() {
     let seeds = match number("ONGGI_TEST_SEED") {
         Some(seed) => seed..seed + 1,

@@ -11,9 +11,10 @@ use tokio::time::Instant;
 use crate::client::Route;
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::error::Result;
-use crate::id::UserId;
+use crate::id::{HostId, NodeId, UserId};
 use crate::metadata::account;
 use crate::metadata::command::Change;
+use crate::metadata::membership::{NodeRecord, NodeState};
 use crate::metadata::outcome::Outcome;
 use crate::metadata::system_change::SystemChange;
 pub use crate::metadata::testing::{initialization, new_node, put_object};
@@ -30,6 +31,23 @@ pub const NAME_RULES: NameRules = NameRules {
         extension: name(""),
     },
 };
+
+/// An active node on a host of its own.
+pub fn node_record(node: NodeId) -> NodeRecord {
+    NodeRecord {
+        node,
+        host: HostId::begun_by(node),
+        disk: [node.0 as u8; 16],
+        peer_address: String::new(),
+        web_address: String::new(),
+        s3_address: String::new(),
+        zone: String::new(),
+        weight: 100,
+        state: NodeState::Active,
+        joined_ms: 0,
+        release: String::new(),
+    }
+}
 
 /// Translates policies that consist of user numbers.
 pub fn translate_policy(sent: &SentPolicy, here: &dyn Fn(UserId) -> Result<UserId>) -> Result<String> {

@@ -34,6 +34,15 @@ fn flag_beats_environment_beats_file_beats_default() {
 }
 
 #[test]
+fn a_limit_for_repairs_also_holds_while_idle_unless_that_has_its_own() {
+    let idle_mib = |file, flags: &[&str]| load(file, &[], flags).unwrap().storage.repair_idle_bytes_per_second.0 >> 20;
+    let file = "[storage]\nrepair_bytes_per_second = \"32MiB\"\n";
+    assert_eq!(idle_mib("", &[]), 256);
+    assert_eq!(idle_mib(file, &[]), 32);
+    assert_eq!(idle_mib(file, &["storage.repair_idle_bytes_per_second=100MiB"]), 100);
+}
+
+#[test]
 fn every_kind_of_toml_value_is_read() {
     let config = load(
         "data_dir = \"/srv/onggi\"\n[s3]\ntls = true\ndomains = [\"a.example\", \"b.example\"]\n[gateway]\nrequests_max = 7\n",

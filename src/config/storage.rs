@@ -39,9 +39,13 @@ section! {
         /// Time from the end of one scrub to the start of the next.
         scrub_interval: Duration = Duration::from_secs(7 * 24 * 60 * 60);
         /// Maximum rate per second at which a node copies missing data from other nodes, for repairs and for groups
-        /// that move to it. A higher rate makes small writes slower; with dedicated disks and networks, it can be
-        /// higher. The metadata of a large group may be copied faster, so that it is complete within minutes.
+        /// that move to it, while the cluster serves clients. A higher rate makes small writes slower; with dedicated
+        /// disks and networks, it can be higher. The metadata of a large group may be copied faster, so that it is
+        /// complete within minutes.
         repair_bytes_per_second: ByteSize = ByteSize::mib(32);
+        /// The same while no machine has served a client for half a second, if it is higher. If only
+        /// `repair_bytes_per_second` is set, that applies here, too.
+        repair_idle_bytes_per_second: ByteSize = ByteSize::mib(256);
         /// How often a node compares the metadata of its groups with the chunks that it has, and fetches missing ones.
         repair_interval: Duration = Duration::from_secs(60 * 60);
         /// How long unreferenced chunks are kept. This must be longer than any upload takes from its last byte to its

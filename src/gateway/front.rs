@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, RETRY_AFTER};
-use http::{HeaderValue, Request, Response, StatusCode};
+use http::{HeaderValue, Request, Response, StatusCode, Uri};
 use hyper::body::{Body, Incoming};
+use onggi_cluster::ThisHost;
 use tracing::Instrument;
 
 use crate::admission::Admission;
@@ -16,6 +17,7 @@ use crate::config::gateway::GatewayConfig;
 use crate::gateway::access_log::{Observers, RequestEnd, RequestId};
 use crate::gateway::activity::RequestGuard;
 use crate::gateway::connection::{BoxError, ConnectionInfo, Service};
+use crate::gateway::noted_body::NotedBody;
 use crate::gateway::proxies::Proxies;
 use crate::gateway::tracked_body::{IncomingBody, TrackedBody};
 use crate::gateway::unread_body::{RequestBody, UnreadBody};
@@ -42,6 +44,11 @@ pub trait Api: Clone + Send + Sync + 'static {
         false
     }
 
+    /// Whether the request watches or manages the store. Repairs do not slow down for those.
+    fn is_for_operators(_uri: &Uri) -> bool {
+        false
+    }
+
     /// The 503 response to a request that was not admitted: nothing was done, and the client should retry after a
     /// pause.
     fn slow_down(
@@ -63,17 +70,18 @@ pub struct Front<A> {
     proxies: Proxies,
     stall_max: Duration,
     observers: Arc<Observers>,
+    host: ThisHost,
 }
 
 impl<A: Api> Front<A> {
-    pub fn new(api: A, config: &GatewayConfig, observers: Arc<Observers>) -> Self {
+    pub fn new(api: A, config: &GatewayConfig, observers: Arc<Observers>, host: ThisHost) -> Self {
         let (admission, proxies) = (Admission::new(config), Proxies::new(config));
-        Self { api, admission, proxies, stall_max: config.stall_timeout, observers }
+        Self { api, admission, proxies, stall_max: config.stall_timeout, observers, host }
     }
 }
 
 impl<A: Api> Service for Front<A> {
-    type Body = TrackedBody<A::Body, RequestEnd>;
+    type Body = NotedBody<TrackedBody<A::Body, RequestEnd>>;
 
     async fn call(
         &self,
@@ -86,6 +94,8 @@ impl<A: Api> Service for Front<A> {
         let connection = ConnectionInfo { client, ..connection };
         let line = guard.connection();
         let mut end = RequestEnd::begin(A::NAME, id, connection, &request, self.observers.clone(), guard);
+        let host = (!A::is_for_operators(request.uri())).then(|| self.host.clone());
+        let request = request.map(|body| NotedBody::new(body, host.clone()));
         let request = request.map(|body| IncomingBody::new(body, self.stall_max, end.bytes_received(), line.clone()));
         let (mut request, unread_body) = UnreadBody::of(request);
         let slot = self.admission.admit(line);
@@ -110,6 +120,6 @@ impl<A: Api> Service for Front<A> {
         unread_body.settle(&mut response).await;
         end.answered(response.status(), response.extensions().get::<OperationName>().copied());
         let length = response.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-        response.map(|body| TrackedBody::new(body, length, end))
+        response.map(|body| NotedBody::new(TrackedBody::new(body, length, end), host))
     }
 }

@@ -8,7 +8,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::response::IntoResponse;
 use http::header::RETRY_AFTER;
-use http::{Request, Response, StatusCode};
+use http::{Request, Response, StatusCode, Uri};
 use serde_json::json;
 
 use crate::admin::PATH_PREFIX;
@@ -98,6 +98,10 @@ impl Api for WebPort {
 
     fn is_for_monitoring(request: &Request<RequestBody>) -> bool {
         Web::is_for_monitoring(request)
+    }
+
+    fn is_for_operators(uri: &Uri) -> bool {
+        Pages::have(uri.path()) || uri.path().starts_with(PATH_PREFIX)
     }
 
     fn slow_down(&self, request: &Request<RequestBody>, id: RequestId, connection: ConnectionInfo) -> Response<Body> {

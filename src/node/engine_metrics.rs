@@ -131,6 +131,11 @@ fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
             replication.repair.repaired_bytes_per_second,
         ),
         (
+            "host_idle",
+            "1 if this machine has served no client for half a second; repairs are faster while that holds for all",
+            u64::from(node.cluster.this_host().is_idle()),
+        ),
+        (
             "repair_held",
             "1 while no data is moved because too many nodes appear lost; reported by the system group's leader",
             u64::from(cluster.repair_is_held),

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures::future::join_all;
+use onggi_cluster::ThisHost;
 use onggi_cluster::id::{HostId, NodeId};
 use onggi_cluster::metadata::membership::{NodeState, NodeUpdate};
 use onggi_cluster::metadata::secret_box::MasterKey;
@@ -48,6 +49,7 @@ pub struct HostParts {
     pub config: Config,
     pub bound: Bound,
     pub nodes: LocalNodes,
+    pub this_host: ThisHost,
     pub memory: SharedMemory,
     pub drive: DriveOptions,
     pub system: Arc<HostSystem>,

@@ -176,7 +176,7 @@ impl LocalNode {
             tracing::warn!("the master key was changed: data that was encrypted with the old one cannot be read");
         }
         let data_key = established.has_cluster_key.then(|| DataKey::derive(&master_key.0));
-        let options = options::cluster(&parts.config, &identity, data_key);
+        let options = options::cluster(&parts.config, &identity, parts.this_host.clone(), data_key);
         let member = match Cluster::open_member(options, engine, network, membership).await {
             Ok(member) => member,
             Err(error) => {
@@ -279,6 +279,7 @@ impl LocalNode {
     /// down.
     pub fn give_up(&self, nodes: &LocalNodes, why: String) {
         nodes.close(self.number());
+        self.cluster.this_host().note_failed(self.number());
         if self.failure.set(why).is_ok() {
             for part in self.parts.lock().iter() {
                 part.stop.cancel();

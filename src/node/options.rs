@@ -11,7 +11,7 @@ use onggi_cluster::membership::NodeIdentity;
 use onggi_cluster::metadata::bucket::Ownership;
 use onggi_cluster::metadata::lifecycle::DAY_MS;
 use onggi_cluster::metadata::membership::NodeAddresses;
-use onggi_cluster::{ClusterOptions, DataKey, EncryptionOptions, RepairOptions};
+use onggi_cluster::{ClusterOptions, DataKey, EncryptionOptions, RepairOptions, ThisHost};
 use onggi_storage_engine::EngineOptions;
 use onggi_storage_engine::rocks::BlockCache;
 
@@ -80,11 +80,12 @@ fn memory(size: ByteSize) -> usize {
     usize::try_from(size.0).unwrap_or(usize::MAX)
 }
 
-pub fn cluster(config: &Config, identity: &NodeIdentity, data_key: Option<DataKey>) -> ClusterOptions {
+pub fn cluster(config: &Config, identity: &NodeIdentity, host: ThisHost, data_key: Option<DataKey>) -> ClusterOptions {
     let bytes = |size: ByteSize| u32::try_from(size.0).unwrap_or(u32::MAX);
     ClusterOptions {
         name: config.cluster.name.clone(),
         node: identity.node,
+        host,
         groups: config.cluster.groups.get(),
         group_entries_max: config.cluster.group_entries_max.get().into(),
         group_operations_max: config.cluster.group_operations_max.get().into(),
@@ -96,6 +97,7 @@ pub fn cluster(config: &Config, identity: &NodeIdentity, data_key: Option<DataKe
         gone_after: config.cluster.repair_after,
         repair: RepairOptions {
             bytes_per_second: config.storage.repair_bytes_per_second.0,
+            idle_bytes_per_second: config.storage.repair_idle_bytes_per_second.0,
             pass_interval: config.storage.repair_interval,
         },
         encryption: data_key.map(|key| EncryptionOptions { key, is_for_all: config.storage.encrypt }),

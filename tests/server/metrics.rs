@@ -7,6 +7,7 @@ use http::Method;
 
 use crate::http::{get, s3};
 use crate::node::Node;
+use crate::until::until;
 
 const PAGE: &str = include_str!("../../docs/operate/monitor.md");
 const ALERTS: &str = include_str!("../../docs/operate/examples/alerts.yaml");
@@ -37,6 +38,28 @@ async fn every_metric_is_explained_and_every_explained_one_exists() {
     let missing: Vec<_> = shown.difference(&explained).collect();
     let invented: Vec<_> = explained.difference(&shown).collect();
     assert!(missing.is_empty() && invented.is_empty(), "not explained: {missing:?}; do not exist: {invented:?}");
+}
+
+#[tokio::test]
+async fn clients_hold_repairs_back_and_operators_do_not() {
+    let node = Node::start(&[]);
+    let is_idle = async || {
+        let text = get(&node, &format!("{}/metrics", node.web)).await.unwrap();
+        String::from_utf8_lossy(text.body()).contains("\nonggi_host_idle{node=\"1\"} 1\n")
+    };
+    node.admin_ok(&["status"]);
+    assert!(is_idle().await);
+    until("an S3 client is noticed", async || {
+        s3(&node, Method::GET, "/", b"").await;
+        !is_idle().await
+    })
+    .await;
+    until("it has left", &is_idle).await;
+    until("a browser is noticed", async || {
+        get(&node, &format!("{}/", node.web)).await.unwrap();
+        !is_idle().await
+    })
+    .await;
 }
 
 /// Every metric in the page's section "Wake somebody" has an alert rule.

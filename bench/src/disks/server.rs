@@ -23,10 +23,6 @@ const ACCESS_KEY: &str = "bench";
 const SECRET_KEY: &str = "bench-secret-key";
 const START_MAX: Duration = Duration::from_secs(240);
 const POLL: Duration = Duration::from_secs(1);
-/// Onggi's default is to wait ten minutes for a disk that may return, and to copy 32 MiB/s to each disk.
-const REPAIR_MAX: Duration = Duration::from_secs(3 * 60 * 60);
-/// How long all copies must be reported before this is believed: just after a loss, the report may be older.
-const STEADY: Duration = Duration::from_secs(10);
 /// Releases without volumes report no copies. Others do so at the latest after this number of polls.
 const POLLS_WITHOUT_REPORT: u32 = 15;
 const LOG_LINES: usize = 10;
@@ -127,7 +123,7 @@ pub struct Server {
     pub endpoint: Endpoint,
     /// `None` for a server that does not report whether it has all copies.
     pub monitor: Option<Monitor>,
-    product: Product,
+    pub product: Product,
     process: Child,
     data_dirs: Vec<PathBuf>,
     /// The working directory, so that no configuration file is found, with the log.
@@ -193,9 +189,22 @@ impl Server {
         lines[lines.len().saturating_sub(LOG_LINES)..].join("\n")
     }
 
+    pub fn last_data_dir(&self) -> anyhow::Result<&PathBuf> {
+        self.data_dirs.last().context("the server has no disk")
+    }
+
+    /// Puts an empty directory in place of the one on the last disk.
+    pub fn replace_disk(&self) -> anyhow::Result<()> {
+        let data_dir = self.last_data_dir()?;
+        std::fs::rename(data_dir, lost(data_dir))?;
+        // The disk may not have room for both.
+        std::fs::remove_dir_all(lost(data_dir))?;
+        Ok(std::fs::create_dir_all(data_dir)?)
+    }
+
     /// Takes the directory on the last disk away from the running server.
     pub fn lose_disk(&self) -> anyhow::Result<()> {
-        let data_dir = self.data_dirs.last().context("the server has no disk")?;
+        let data_dir = self.last_data_dir()?;
         std::fs::rename(data_dir, lost(data_dir))?;
         // The link leads nowhere. Without it, MinIO would create the directory again and use the disk as a new one.
         symlink("nowhere", data_dir)?;
@@ -249,22 +258,9 @@ impl Monitor {
         bail!("onggi does not use all disks, or lacks copies, after {START_MAX:?}: {last}")
     }
 
-    /// Waits until a lost disk was noticed and all data has its copies again. Returns the time since the loss.
-    pub async fn repaired_after(self, lost: Instant) -> anyhow::Result<Duration> {
-        let mut complete_since = None;
-        while lost.elapsed() < REPAIR_MAX {
-            let status = self.status().await;
-            let is_complete =
-                status.is_ok_and(|status| !self.uses_all_disks(&status) && has_all_copies(&status) == Some(true));
-            match complete_since {
-                _ if !is_complete => complete_since = None,
-                None => complete_since = Some(Instant::now()),
-                Some(since) if since.elapsed() >= STEADY => return Ok(since - lost),
-                Some(_) => {}
-            }
-            sleep(POLL).await;
-        }
-        bail!("copies are still missing {REPAIR_MAX:?} after the loss of a disk")
+    /// Returns whether a lost disk was noticed and all data has its copies again.
+    pub async fn is_rebuilt(&self) -> bool {
+        self.status().await.is_ok_and(|status| !self.uses_all_disks(&status) && has_all_copies(&status) == Some(true))
     }
 
     pub async fn is_moving(&self) -> anyhow::Result<bool> {

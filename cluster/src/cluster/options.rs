@@ -8,6 +8,7 @@ use onggi_storage_engine::format::Level;
 
 use crate::data::{Code, EncryptionOptions, RepairOptions};
 use crate::error::{Error, ErrorKind, Result};
+use crate::hosts::ThisHost;
 use crate::id::NodeId;
 use crate::keepers::trees::TreeRetention;
 use crate::peer::{AddressBook, Alone, Handlers, Peers};
@@ -18,6 +19,7 @@ pub struct ClusterOptions {
     pub name: String,
     /// Node numbers are never reused, even after the node's disk was lost.
     pub node: NodeId,
+    pub host: ThisHost,
     /// Newest format level that this node can write. Only tests set another one than the release's.
     pub newest_level: Level,
     /// Raft groups that share the owners' key space, besides the system group. This is their number when the cluster is
@@ -66,6 +68,7 @@ impl Default for ClusterOptions {
         Self {
             name: "onggi".to_owned(),
             node: NodeId(1),
+            host: ThisHost::default(),
             newest_level: Level::NEWEST,
             groups: 16,
             group_entries_max: 10_000_000,

@@ -23,6 +23,7 @@ use crate::data::{
 };
 use crate::error::{Error, ErrorKind, Result};
 use crate::format_level::FormatLevel;
+use crate::hosts::Hosts;
 use crate::id::{ClusterId, GroupId, NodeId};
 use crate::membership::{Announcement, AnnouncementService, JoinService, Membership, announce};
 use crate::metadata::command::Change;
@@ -269,6 +270,7 @@ pub(crate) struct Starting {
     pub replicas: watch::Sender<Arc<ReplicaMap>>,
     pub surveyor: Surveyor,
     pub gone: GoneNodes,
+    pub hosts: Hosts,
     pub membership: Option<Membership>,
     pub announcement: Option<Announcement>,
     /// Set if this node creates what does not exist yet. Otherwise it waits for it.
@@ -288,7 +290,9 @@ impl Starting {
     ) -> Result<Self> {
         let environment = engine.environment().clone();
         let queues = BlobQueues::new(environment.clock.clone(), options.sweep_grace);
-        let repair_rate = Arc::new(RepairRate::new(options.repair.bytes_per_second));
+        let hosts = Hosts::new(options.host.clone());
+        let repair_rate = RepairRate::new(options.repair.bytes_per_second);
+        let repair_rate = Arc::new(repair_rate.while_idle(options.repair.idle_bytes_per_second, hosts.clone()));
         let may_found = membership.as_ref().is_none_or(|membership| membership.founder);
         let group_options = GroupSetOptions {
             node: options.node,
@@ -357,6 +361,7 @@ impl Starting {
             replicas,
             surveyor,
             gone,
+            hosts,
             membership,
             announcement,
             founds,
@@ -368,7 +373,8 @@ impl Starting {
     /// Returns the handlers for calls from other nodes.
     pub fn handlers(&self) -> Handlers {
         let Parts { groups, placement, .. } = &self.parts;
-        let handlers = self.gone.handlers(self.data.handlers(Handlers::new()));
+        let handlers = Handlers::new().with(Method::HOST_STATE, self.options.host.handler());
+        let handlers = self.gone.handlers(self.data.handlers(handlers));
         let handlers = serve_groups(groups, Surveyor::handlers(groups, placement, handlers));
         let handlers = with_metadata_handlers(handlers, self.routing.clone(), self.admission.clone());
         let Some(membership) = &self.membership else { return handlers };

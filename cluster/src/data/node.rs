@@ -249,6 +249,10 @@ impl DataNode {
         self.sweeper.status()
     }
 
+    pub fn repaired_bytes_per_second(&self) -> u64 {
+        self.counters.repaired_bytes_per_second()
+    }
+
     pub fn replication_status(&self) -> ReplicationStatus {
         let mut status = self.counters.status();
         status.receiving_blobs = self.received.count() as u64;

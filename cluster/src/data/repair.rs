@@ -4,6 +4,7 @@
 //! Invariant: only verified bytes are appended, and only for blobs that have a name, or are about to get one.
 
 mod queue;
+mod rate;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,10 +13,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
-use onggi_storage_engine::chunk_store::{ChunkStore, RateLimit};
+use onggi_storage_engine::chunk_store::ChunkStore;
 use onggi_storage_engine::metadata_store::MetadataStore;
-use parking_lot::Mutex;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::blocking;
@@ -33,11 +32,14 @@ use crate::metadata::upload;
 use crate::store_view::StoreView;
 
 pub use queue::{Job, Repair, RepairQueue};
+pub use rate::RepairRate;
 
 #[derive(Clone, Debug)]
 pub struct RepairOptions {
     /// How much of this node's network and disk bandwidth repair may use. Snapshots of groups are included.
     pub bytes_per_second: u64,
+    /// The same while no host serves clients, if it is higher.
+    pub idle_bytes_per_second: u64,
     /// Interval for comparing all records with the chunks on this node.
     pub pass_interval: Duration,
 }
@@ -45,7 +47,11 @@ pub struct RepairOptions {
 impl Default for RepairOptions {
     fn default() -> Self {
         // This is half of what a gigabit link carries. A pass over a million objects takes seconds of one core.
-        Self { bytes_per_second: 64 << 20, pass_interval: Duration::from_secs(60 * 60) }
+        Self {
+            bytes_per_second: 64 << 20,
+            idle_bytes_per_second: 256 << 20,
+            pass_interval: Duration::from_secs(60 * 60),
+        }
     }
 }
 
@@ -421,31 +427,6 @@ impl Fetch {
         let members = self.remote.by_distance(members);
         let others = map.nodes().iter().copied().filter(|node| *node != self.node && !set.contains(*node));
         Ok(members.into_iter().chain(self.remote.by_distance(others)).collect())
-    }
-}
-
-// The bandwidth limit for everything that other nodes send to complete the copies on this one: chunks of objects, and
-// snapshots of groups.
-
-pub struct RepairRate {
-    limit: Mutex<RateLimit>,
-}
-
-impl RepairRate {
-    pub fn new(bytes_per_second: u64) -> Self {
-        Self { limit: Mutex::new(RateLimit::new(bytes_per_second, Instant::now())) }
-    }
-
-    /// Waits until the data so far is within the limit.
-    pub async fn keep_pace(&self, bytes: u64) {
-        let free_at = self.limit.lock().charge(bytes, Instant::now());
-        tokio::time::sleep_until(free_at).await;
-    }
-
-    /// The same for data that must not wait beyond `latest`. Other data does not wait for it, either.
-    pub async fn keep_pace_until(&self, bytes: u64, latest: Instant) {
-        let free_at = self.limit.lock().charge_until(bytes, Instant::now(), latest);
-        tokio::time::sleep_until(free_at).await;
     }
 }
 

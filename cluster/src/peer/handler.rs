@@ -172,6 +172,7 @@ methods! {
     DISK_ROOM = 68 Control,
     VOLUME_SIZES = 69 Control,
     HOST_REPORT = 70 Bulk,
+    HOST_STATE = 71 Control,
 }
 
 impl fmt::Debug for Method {

@@ -21,7 +21,7 @@ pub struct Safety {
     /// Volumes that are being copied to other disks, and about how many bytes are left.
     pub volumes_moving: u64,
     pub bytes_moving: u64,
-    /// About how long the disk with the most to fetch needs, at the full rate of repairs.
+    /// About how long the disk with the most to fetch needs, at the rate of repairs.
     pub seconds_left: u64,
     /// How many more disks or hosts must be up, so that shards can leave those that are lost or being emptied.
     pub units_missing: u64,
@@ -199,17 +199,8 @@ mod tests {
         }
         for node in 1..=4 {
             let record = NodeRecord {
-                node: NodeId(node),
                 host: HostId(if node < 3 { 1 } else { node }),
-                disk: [node as u8; 16],
-                peer_address: String::new(),
-                web_address: String::new(),
-                s3_address: String::new(),
-                zone: String::new(),
-                weight: 100,
-                state: NodeState::Active,
-                joined_ms: 0,
-                release: String::new(),
+                ..crate::testing::node_record(NodeId(node))
             };
             placement.nodes.insert(NodeId(node), record);
         }

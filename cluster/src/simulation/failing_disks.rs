@@ -8,6 +8,7 @@ use std::time::Duration;
 use onggi_storage_engine::env::FileSystem as _;
 use tokio::time::sleep;
 
+use super::Scenario;
 use super::node::GONE_AFTER;
 use super::world::World;
 use crate::id::NodeId;
@@ -29,10 +30,7 @@ pub enum DiskFaults {
 
 /// Lets disks fail while `trouble` runs. When this returns, every member is up, or about to be.
 pub async fn during(world: &World, faults: DiskFaults, trouble: impl Future<Output = ()>) {
-    until(world, "every disk may fail", || {
-        all_say(world, |safety| safety.disks_may_fail > 0 && safety.volumes_moving == 0)
-    })
-    .await;
+    until_any_may_fail(world).await;
     let deaths = async {
         let mut dead = vec![decay_and_die(world).await];
         if faults == DiskFaults::Two {
@@ -56,6 +54,31 @@ pub async fn during(world: &World, faults: DiskFaults, trouble: impl Future<Outp
             replace(world, node).await;
         }
     }
+}
+
+/// `scenario` must have one host with four disks.
+pub async fn check_begin_of_rebuild(scenario: Scenario, is_given_up: bool) {
+    let world = World::found(1, scenario).await;
+    sleep(GONE_AFTER).await;
+    until_any_may_fail(&world).await;
+    let (dead, died) = (NodeId(if is_given_up { 4 } else { 3 }), world.passed());
+    let is_planned_with = || {
+        let placement = world.up()[0].1.cluster.placement();
+        placement.volumes.values().any(|volume| volume.target.contains(&dead))
+    };
+    assert!(is_planned_with());
+    world.kill_disk(dead);
+    until(&world, "the volumes have other targets", || !is_planned_with()).await;
+    let waited = world.passed() - died;
+    assert_eq!(waited < GONE_AFTER, is_given_up, "{waited:?}");
+    for (_, up) in world.up() {
+        up.cluster.stop().await;
+    }
+}
+
+async fn until_any_may_fail(world: &World) {
+    let is_safe = |safety: Safety| safety.disks_may_fail > 0 && safety.volumes_moving == 0;
+    until(world, "every disk may fail", || all_say(world, is_safe)).await;
 }
 
 async fn decay_and_die(world: &World) -> NodeId {

@@ -283,6 +283,10 @@ impl World {
         self.note(|| format!("the disk of node {} dies", id.0));
         self.set_health(id, DiskHealth::Dead);
         self.end(id, Crash::SomeSectors);
+        // Disks with even numbers are given up by their host, so that the rebuild begins at once.
+        if self.inner.scenario.is_one_host && id.0.is_multiple_of(2) {
+            self.up().iter().for_each(|(_, up)| up.cluster.this_host().note_failed(id));
+        }
     }
 
     pub fn revive_disk(&self, id: NodeId) {

@@ -165,6 +165,11 @@ impl RateLimit {
         Self { bytes_per_second, free_at: now }
     }
 
+    /// Applies to work that is charged from now on.
+    pub fn set_rate(&mut self, bytes_per_second: u64) {
+        *self = Self::new(bytes_per_second, self.free_at);
+    }
+
     /// Charges work that was done and returns when the next piece may begin. Idle time is not saved up.
     pub fn charge(&mut self, bytes: u64, now: Instant) -> Instant {
         let nanos = u128::from(bytes) * 1_000_000_000 / u128::from(self.bytes_per_second);

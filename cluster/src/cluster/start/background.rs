@@ -46,6 +46,7 @@ impl Starting {
             engine: self.engine.clone(),
             repair_is_held: Arc::default(),
             gone: self.gone.clone(),
+            host: self.options.host.clone(),
             safety: SafetyOptions {
                 code: self.options.code,
                 repair_bytes_per_second: self.options.repair.bytes_per_second,
@@ -57,7 +58,7 @@ impl Starting {
 
     pub fn run(self, cluster: &Cluster, residents: LocalGroups) {
         let Self { options, level, addresses, parts, publisher, data, replicas, surveyor, gone, membership, .. } = self;
-        let Parts { node, groups, placement, metadata, .. } = parts.clone();
+        let Parts { node, groups, placement, metadata, peers } = parts.clone();
         let ClusterParts { tasks, lifecycle, repair_is_held, .. } = &*cluster.inner;
         // A cluster without membership records stays as it was founded, so there is nothing to follow.
         if membership.is_some() {
@@ -67,7 +68,9 @@ impl Starting {
             tasks.spawn("level report", |stop| report.run(stop));
             tasks.spawn("residents", |stop| residents.run(stop));
             let volumes = VolumeDirector::new(parts.clone(), data.rooms().clone(), data.sizes().clone(), options.code);
-            let director = Director::new(parts.clone(), volumes, options.gone_after, gone, repair_is_held.clone());
+            tasks.spawn_resumable("hosts", self.hosts.clone().run(node, peers, placement.clone()));
+            let is_held = repair_is_held.clone();
+            let director = Director::new(parts.clone(), volumes, self.hosts, options.gone_after, gone, is_held);
             move_groups(tasks, &options, parts, surveyor, data.backfills(), director);
         } else {
             // No other node reads what this one writes.

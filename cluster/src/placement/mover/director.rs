@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use crate::blocking;
 use crate::client::placement::Placement;
 use crate::error::{Error, ErrorKind, Result};
+use crate::hosts::Hosts;
 use crate::id::{GroupId, NodeId};
 use crate::metadata::command::Change;
 use crate::metadata::membership::{GroupRecord, NodeRecord};
@@ -30,8 +31,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// After this time, volumes on a disk that does not answer are not counted on for new data.
 const AWAY_AFTER: Duration = Duration::from_secs(5);
 
-/// How long a disk is away while others of its host are up, before its replicas are created elsewhere. The disks of a
-/// host do not start at the same moment.
+/// How long a disk is away while others of its host are up, before its replicas are created elsewhere, unless the
+/// host has given it up. The disks of a host do not start at the same moment.
 const DISK_GONE_AFTER: Duration = Duration::from_secs(30);
 
 /// Interval for repeating the warning that nothing is moved, because too many nodes look gone.
@@ -50,6 +51,7 @@ struct Planned {
 
 pub struct Director {
     parts: Parts,
+    hosts: Hosts,
     /// How long a node is down before its replicas are created elsewhere.
     gone_after: Duration,
     /// The result, for other nodes that ask.
@@ -69,12 +71,14 @@ impl Director {
     pub fn new(
         parts: Parts,
         volumes: VolumeDirector,
+        hosts: Hosts,
         gone_after: Duration,
         gone: GoneNodes,
         is_held: Arc<AtomicBool>,
     ) -> Self {
         Self {
             parts,
+            hosts,
             gone_after,
             gone,
             down: BTreeMap::new(),
@@ -193,14 +197,14 @@ impl Director {
             self.down.remove(&record.node);
             true
         } else {
-            // If other disks of the host are up, this one has failed.
             let is_beside = |other: &&NodeRecord| other.host == record.host && self.parts.peers.is_up(other.node);
-            let has_failed = placement
+            let is_host_up = placement
                 .nodes
                 .values()
                 .any(|other| is_beside(&other) || other.node == self.parts.node && other.host == record.host);
-            let limit = if has_failed { self.gone_after.min(DISK_GONE_AFTER) } else { self.gone_after };
-            self.down.entry(record.node).or_insert_with(Instant::now).elapsed() < limit
+            let limit = if is_host_up { self.gone_after.min(DISK_GONE_AFTER) } else { self.gone_after };
+            let since = self.down.entry(record.node).or_insert_with(Instant::now);
+            since.elapsed() < limit && !(is_host_up && self.hosts.has_failed(record.node))
         };
         NodeView::of(record, up)
     }

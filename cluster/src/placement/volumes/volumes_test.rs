@@ -312,20 +312,14 @@ fn of_new_blobs(machines: &Machines) -> BTreeMap<u16, usize> {
 
 fn record_of(view: &NodeView) -> NodeRecord {
     NodeRecord {
-        node: view.node,
         host: view.host,
-        disk: [view.node.0 as u8; 16],
-        peer_address: String::new(),
-        web_address: String::new(),
-        s3_address: String::new(),
         zone: view.zone.clone(),
         weight: view.weight,
         state: match view.state {
             NodeState::Removed => membership::NodeState::Removed,
             _ => membership::NodeState::Active,
         },
-        joined_ms: 0,
-        release: String::new(),
+        ..crate::testing::node_record(view.node)
     }
 }
 

@@ -1,0 +1,80 @@
+//! Takes a disk from a server, and watches it rebuild what was on it: Onggi by its status, MinIO by its files.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use tokio::time::{Instant, sleep};
+
+use super::BUCKET;
+use super::server::{Monitor, Product, Server};
+
+const POLL: Duration = Duration::from_millis(200);
+const REBUILD_MAX: Duration = Duration::from_secs(3 * 60 * 60);
+/// How long all copies must be reported before this is believed: just after a loss, the report may be older.
+const STEADY: Duration = Duration::from_secs(5);
+
+pub struct Rebuilt {
+    pub lost_bytes: u64,
+    pub written_bytes: u64,
+    /// Since the loss.
+    pub begun: Duration,
+    pub ended: Duration,
+}
+
+pub async fn lose_disk_and_wait(server: &Server) -> anyhow::Result<Rebuilt> {
+    match server.product {
+        Product::Onggi => {
+            of_onggi(server, server.monitor.as_ref().context("this release does not report its copies")?).await
+        }
+        Product::Minio => of_minio(server).await,
+    }
+}
+
+async fn of_onggi(server: &Server, monitor: &Monitor) -> anyhow::Result<Rebuilt> {
+    let mut before = monitor.stored_bytes().await?;
+    let lost_bytes = before.pop().context("the server has no disk")?;
+    let written = async || {
+        let now: u64 = monitor.stored_bytes().await?.iter().take(before.len()).sum();
+        anyhow::Ok(now.saturating_sub(before.iter().sum()))
+    };
+    server.lose_disk()?;
+    let lost = Instant::now();
+    let begun = time_until(lost, async || written().await.is_ok_and(|bytes| bytes > 0)).await?;
+    loop {
+        let ended = time_until(lost, async || monitor.is_rebuilt().await).await?;
+        sleep(STEADY).await;
+        if monitor.is_rebuilt().await {
+            return Ok(Rebuilt { lost_bytes, written_bytes: written().await?, begun, ended });
+        }
+    }
+}
+
+/// MinIO moves the files of an object into the directory of its bucket when they are complete.
+async fn of_minio(server: &Server) -> anyhow::Result<Rebuilt> {
+    let bucket = server.last_data_dir()?.join(BUCKET);
+    let lost_bytes = bytes_in(&bucket);
+    ensure!(lost_bytes > 0, "{} is empty", bucket.display());
+    server.replace_disk()?;
+    let lost = Instant::now();
+    let begun = time_until(lost, async || bytes_in(&bucket) > 0).await?;
+    // Its files of metadata may differ by some bytes, far less than an object.
+    let ended = time_until(lost, async || bytes_in(&bucket) + (1 << 20) > lost_bytes).await?;
+    Ok(Rebuilt { lost_bytes, written_bytes: bytes_in(&bucket), begun, ended })
+}
+
+/// What disappears meanwhile is left out.
+fn bytes_in(path: &Path) -> u64 {
+    match path.read_dir() {
+        Ok(entries) => entries.flatten().map(|entry| bytes_in(&entry.path())).sum(),
+        Err(_) => path.metadata().map_or(0, |file| file.len()),
+    }
+}
+
+async fn time_until(lost: Instant, holds: impl AsyncFn() -> bool) -> anyhow::Result<Duration> {
+    while !holds().await {
+        ensure!(lost.elapsed() < REBUILD_MAX, "copies are still missing {REBUILD_MAX:?} after the loss of a disk");
+        sleep(POLL).await;
+    }
+    Ok(lost.elapsed())
+}

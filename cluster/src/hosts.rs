@@ -1,0 +1,141 @@
+//! What only the process of a host knows, and repairs depend on: whether it serves clients, and which of its disks it
+//! has given up (docs/internals/volumes.md, "The pace").
+//! Owns: when a host counts as idle, asking the other hosts (`HOST_STATE`), and the encoding of the answer.
+//! Invariant: a host that is up and gives no answer, like one of an earlier release, is busy and has lost no disk.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::{BoxFuture, join_all, ready};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+
+use crate::client::placement::{Placement, PlacementView};
+use crate::error::Result;
+use crate::id::{HostId, NodeId};
+use crate::metadata::field::{Field, Record};
+use crate::peer::{Caller, Handler, Method, Payload, Peers};
+
+/// Longer than the pauses of a client that sends one request after the other, and than `ASK_INTERVAL`, so that other
+/// hosts miss no request.
+const IDLE_AFTER: Duration = Duration::from_millis(500);
+const ASK_INTERVAL: Duration = Duration::from_millis(250);
+const CALL_LIMIT: Duration = Duration::from_millis(500);
+/// How long other hosts are asked after somebody wanted to know. So a cluster without repairs makes no calls.
+const ASK_FOR: Duration = Duration::from_secs(60);
+
+/// The host of this process. Cheap to clone; all its nodes share it.
+#[derive(Clone, Debug, Default)]
+pub struct ThisHost {
+    last_use: Arc<Mutex<Option<Instant>>>,
+    failed: Arc<Mutex<BTreeSet<NodeId>>>,
+}
+
+#[derive(Debug, Default, PartialEq, Field, Record)]
+#[record("state of a host")]
+struct HostState {
+    is_idle: bool,
+    failed: Vec<NodeId>,
+}
+
+impl ThisHost {
+    /// Notes that a client's request or a piece of a body has passed.
+    pub fn note_use(&self) {
+        *self.last_use.lock() = Some(Instant::now());
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.last_use.lock().is_none_or(|last| last.elapsed() >= IDLE_AFTER)
+    }
+
+    /// Notes that the disk of this node is not used again until the process restarts.
+    pub fn note_failed(&self, node: NodeId) {
+        self.failed.lock().insert(node);
+    }
+
+    pub(crate) fn handler(&self) -> impl Handler {
+        let host = self.clone();
+        move |_from: Caller, _request: Bytes| -> BoxFuture<'static, Result<Payload>> {
+            let state = HostState { is_idle: host.is_idle(), failed: host.failed.lock().iter().copied().collect() };
+            Box::pin(ready(Ok(vec![state.to_bytes()])))
+        }
+    }
+}
+
+/// All hosts of the cluster. The first question begins to ask the others. Cheap to clone; all clones share their state.
+#[derive(Clone, Default)]
+pub struct Hosts {
+    here: ThisHost,
+    others: Arc<Others>,
+}
+
+#[derive(Default)]
+struct Others {
+    /// What all of them said together.
+    state: Mutex<HostState>,
+    wanted_until: Mutex<Option<Instant>>,
+    wanted: Notify,
+}
+
+impl Hosts {
+    pub fn new(here: ThisHost) -> Self {
+        Self { here, others: Arc::default() }
+    }
+
+    /// Returns whether no host has served a client lately.
+    pub fn are_idle(&self) -> bool {
+        self.keep_asking();
+        self.here.is_idle() && self.others.state.lock().is_idle
+    }
+
+    /// Returns whether the node's host has given up its disk.
+    pub fn has_failed(&self, node: NodeId) -> bool {
+        self.keep_asking();
+        self.here.failed.lock().contains(&node) || self.others.state.lock().failed.contains(&node)
+    }
+
+    fn keep_asking(&self) {
+        *self.others.wanted_until.lock() = Some(Instant::now() + ASK_FOR);
+        self.others.wanted.notify_one();
+    }
+
+    /// Runs on `node` until it is dropped.
+    pub async fn run(self, node: NodeId, peers: Peers, placement: PlacementView) {
+        loop {
+            self.others.wanted.notified().await;
+            while self.others.wanted_until.lock().is_some_and(|until| Instant::now() < until) {
+                let state = ask(&peers, other_hosts(&placement.now(), node, &peers)).await;
+                *self.others.state.lock() = state;
+                sleep(ASK_INTERVAL).await;
+            }
+            *self.others.state.lock() = HostState::default();
+        }
+    }
+}
+
+/// Returns a node of each other host that is up.
+fn other_hosts(placement: &Placement, node: NodeId, peers: &Peers) -> Vec<NodeId> {
+    let here = placement.nodes.get(&node).map(|record| record.host);
+    let others = placement.nodes.values().filter(|record| Some(record.host) != here && peers.is_up(record.node));
+    let by_host: BTreeMap<HostId, NodeId> = others.map(|record| (record.host, record.node)).collect();
+    by_host.into_values().collect()
+}
+
+async fn ask(peers: &Peers, nodes: Vec<NodeId>) -> HostState {
+    let ask_one = async |node| {
+        let answer = peers.call(node, Method::HOST_STATE, Payload::new(), CALL_LIMIT).await.ok()?;
+        HostState::from_bytes(&answer).ok()
+    };
+    let states: Vec<HostState> =
+        join_all(nodes.into_iter().map(ask_one)).await.into_iter().map(Option::unwrap_or_default).collect();
+    HostState {
+        is_idle: states.iter().all(|state| state.is_idle),
+        failed: states.into_iter().flat_map(|state| state.failed).collect(),
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod hosts_test;
