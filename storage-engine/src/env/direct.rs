@@ -1,15 +1,15 @@
 //! Direct I/O: large writes and reads go between aligned memory and the disk, past the
 //! page cache. Filling that cache takes several times the processor time of everything else that they need.
 //! Owns: which part of a write is aligned, and the memory that it is copied to.
-//! Invariant: a page of the file is written either directly or through the page cache, never both ways at once.
+//! Invariant: the file has the same bytes and size as if everything had gone through the page cache.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
 
+use parking_lot::Mutex;
 use rustix::fs::OFlags;
 
 use crate::env::buffer::{BUFFER_BYTES, Buffer, PAGE_BYTES};
@@ -23,23 +23,72 @@ pub const READ_BYTES_MIN: usize = 256 << 10;
 /// A second handle of a file, for its large writes.
 pub struct DirectFile {
     file: File,
+    /// Locked during a write.
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
     /// The file system opened the file, but cannot write to it directly.
-    refused: AtomicBool,
+    refused: bool,
+    /// From `written` to `allocated`, the file has only zeros.
+    written: u64,
+    allocated: u64,
+    /// The incomplete page before `written`, if it was written directly. The next write begins with it, so that the kernel
+    /// need not read it from the disk.
+    last_page: Vec<u8>,
 }
 
 impl DirectFile {
-    /// Returns `None` if the file system has no direct writes.
+    /// Returns `None` if the file system has no direct writes. The file must be empty.
     pub fn open(path: &Path) -> Option<Self> {
         let file = open(OpenOptions::new().write(true), path)?;
-        Some(Self { file, refused: AtomicBool::new(false) })
+        Some(Self { file, state: Mutex::default() })
     }
 
-    /// Writes the whole pages of a write, and returns where they are. All other bytes are left to the caller.
-    pub fn write_pages(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<Range<usize>> {
-        let bytes: usize = slices.iter().map(|slice| slice.len()).sum();
-        if bytes < WRITE_BYTES_MIN || self.refused.load(Ordering::Relaxed) {
-            return Ok(0..0);
+    /// Notes that the file was extended with zeros, or cut.
+    pub fn resized(&self, bytes: u64) {
+        let mut state = self.state.lock();
+        state.allocated = bytes;
+        if bytes < state.written {
+            state.last_page.clear();
         }
+    }
+
+    /// Writes what it can directly, and calls `buffered` for the rest. In allocated space, the last page is filled with
+    /// zeros. To leave it to the page cache would cost a small write between any two large ones, and split the file's extents.
+    pub fn write(
+        &self,
+        slices: &[IoSlice<'_>],
+        offset: u64,
+        mut buffered: impl FnMut(Vec<IoSlice<'_>>, u64) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let mut state = self.state.lock();
+        let last_page = std::mem::take(&mut state.last_page);
+        let before = if offset == state.written { &last_page[..] } else { &[] };
+        let (mut slices, offset) = ([&[IoSlice::new(before)], slices].concat(), offset - before.len() as u64);
+        let bytes: usize = slices.iter().map(|slice| slice.len()).sum();
+        let end = offset + bytes as u64;
+        let page_end = end.next_multiple_of(PAGE_BYTES as u64);
+        let zeros = if end >= state.written && page_end <= state.allocated { (page_end - end) as usize } else { 0 };
+        slices.push(IoSlice::new(&[0; PAGE_BYTES][..zeros]));
+        state.written = state.written.max(end);
+
+        let is_direct = bytes >= WRITE_BYTES_MIN && !state.refused;
+        let pages = if is_direct { self.write_pages(&slices, offset, &mut state.refused)? } else { 0..0 };
+        if pages.end > bytes {
+            part(&slices, pages.end - PAGE_BYTES..bytes).for_each(|piece| state.last_page.extend_from_slice(piece));
+        }
+        for rest in [0..pages.start, pages.end..bytes].into_iter().filter(|rest| !rest.is_empty()) {
+            let start = rest.start as u64;
+            buffered(part(&slices, rest).map(IoSlice::new).collect(), offset + start)?;
+        }
+        Ok(())
+    }
+
+    /// Writes the whole pages of a write, and returns where they are.
+    fn write_pages(&self, slices: &[IoSlice<'_>], offset: u64, refused: &mut bool) -> io::Result<Range<usize>> {
+        let bytes: usize = slices.iter().map(|slice| slice.len()).sum();
         let start = (offset.next_multiple_of(PAGE_BYTES as u64) - offset) as usize;
         let pages = start..start + (bytes - start) / PAGE_BYTES * PAGE_BYTES;
         let mut buffer = Buffer::new(BUFFER_BYTES);
@@ -50,7 +99,7 @@ impl DirectFile {
             copy(slices, piece.start, memory);
             match self.file.write_all_at(memory, offset + at as u64) {
                 Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
-                    self.refused.store(true, Ordering::Relaxed);
+                    *refused = true;
                     break;
                 }
                 written => written?,
@@ -116,7 +165,7 @@ fn copy_for_disk(source: &[u8], target: &mut [u8]) {
 }
 
 /// Returns the pieces of `slices` that contain the bytes of `range`.
-pub fn part<'a>(slices: &'a [IoSlice<'_>], range: Range<usize>) -> impl Iterator<Item = &'a [u8]> {
+fn part<'a>(slices: &'a [IoSlice<'_>], range: Range<usize>) -> impl Iterator<Item = &'a [u8]> {
     let mut end = 0;
     slices.iter().filter_map(move |slice| {
         let start = end;
@@ -133,36 +182,81 @@ mod tests {
 
     use proptest::prelude::*;
 
-    use super::{BUFFER_BYTES, DirectFile, READ_BYTES_MIN, WRITE_BYTES_MIN, part, read};
+    use super::{BUFFER_BYTES, DirectFile, PAGE_BYTES, READ_BYTES_MIN, WRITE_BYTES_MIN, part, read};
     use crate::env::{FileSystem, OpenMode, RealDisk};
 
     fn pattern(bytes: usize, seed: usize) -> Vec<u8> {
         (0..bytes).map(|at| ((at + seed) * 31 + at / 251) as u8).collect()
     }
 
-    #[test]
-    fn writes_of_any_place_and_size_are_read_back() {
-        let directory = tempfile::tempdir().expect("directory");
-        let file = RealDisk.open(&directory.path().join("extent"), OpenMode::CreateNew).expect("file");
-        let mut expected = Vec::new();
-        // As in an extent: one frame after the other, some small, some in many pieces.
-        let sizes =
-            [4096, 100, WRITE_BYTES_MIN - 1, WRITE_BYTES_MIN, WRITE_BYTES_MIN + 1, 72, (4 << 20) + 320, 1 << 20];
-        for (number, bytes) in sizes.into_iter().enumerate() {
-            let frame = pattern(bytes, number);
-            let slices: Vec<IoSlice<'_>> = frame.chunks(1000 + 70_000 * (number % 2)).map(IoSlice::new).collect();
-            file.write_at(&slices, expected.len() as u64).expect("writes");
-            expected.extend(frame);
-            // The page cache has the bytes around the next frame, or what was there before.
-            let mut found = vec![0; expected.len()];
-            file.read_at(&mut found, 0).expect("reads");
-            assert!(found == expected, "after frame {number} of {bytes} bytes");
+    enum Step {
+        /// After the last write.
+        Append(usize),
+        /// So many bytes before the end of the last write.
+        Overwrite(usize, usize),
+        Skip(usize),
+        /// So many bytes beyond the end of the file.
+        Allocate(usize),
+        /// The file then ends so many bytes before the last write did.
+        Cut(usize),
+    }
+
+    /// Compares the file with a vector after each step. Reading fills the page cache, which a direct write must not leave
+    /// with old bytes.
+    fn check(steps: &[Step]) {
+        let directory = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).expect("directory");
+        let path = directory.path().join("extent");
+        let file = RealDisk.open(&path, OpenMode::CreateNew).expect("file");
+        let (mut expected, mut end) = (Vec::new(), 0);
+        for (number, step) in steps.iter().enumerate() {
+            let mut write = |offset: usize, bytes: usize| {
+                let frame = pattern(bytes, number);
+                let slices: Vec<IoSlice<'_>> = frame.chunks(1000 + 70_000 * (number % 2)).map(IoSlice::new).collect();
+                file.write_at(&slices, offset as u64).expect("writes");
+                expected.resize(expected.len().max(offset + bytes), 0);
+                expected[offset..offset + bytes].copy_from_slice(&frame);
+                offset + bytes
+            };
+            match *step {
+                Step::Append(bytes) => end = write(end, bytes),
+                Step::Overwrite(back, bytes) => end = end.max(write(end - back, bytes)),
+                Step::Skip(bytes) => end += bytes,
+                Step::Allocate(bytes) => {
+                    expected.resize(expected.len() + bytes, 0);
+                    file.allocate(expected.len() as u64).expect("allocates");
+                }
+                Step::Cut(back) => {
+                    expected.truncate(end - back);
+                    file.truncate(expected.len() as u64).expect("cuts");
+                }
+            }
+            assert!(std::fs::read(&path).expect("reads") == expected, "after step {number}");
         }
     }
 
-    /// Otherwise the test above says nothing about direct writes.
+    const LARGE: usize = WRITE_BYTES_MIN + 104;
+
     #[test]
-    fn whole_pages_are_written_directly_where_the_file_system_can() {
+    fn frames_of_any_size_are_read_back_whether_or_not_their_space_is_allocated() {
+        let sizes = [4096, 100, WRITE_BYTES_MIN - 1, LARGE, LARGE, 72, LARGE, 9000, (4 << 20) + 320, 1 << 20, 8];
+        for allocated in [0, 3 * LARGE, 8 << 20] {
+            check(&[Step::Allocate(allocated)].into_iter().chain(sizes.map(Step::Append)).collect::<Vec<_>>());
+        }
+    }
+
+    #[test]
+    fn a_write_elsewhere_neither_gets_nor_loses_the_bytes_of_the_last_page() {
+        use Step::{Allocate, Append, Cut, Overwrite, Skip};
+        check(&[Allocate(8 * LARGE), Append(LARGE), Overwrite(50, 10), Append(LARGE)]);
+        check(&[Allocate(8 * LARGE), Append(2 * LARGE), Overwrite(LARGE + 50, LARGE), Append(LARGE)]);
+        check(&[Allocate(8 * LARGE), Append(LARGE), Skip(5), Append(LARGE)]);
+        check(&[Allocate(8 * LARGE), Append(LARGE), Cut(50), Append(LARGE)]);
+        check(&[Allocate(8 * LARGE), Append(LARGE), Cut(0), Append(LARGE)]);
+    }
+
+    /// Otherwise the tests above say nothing about direct writes.
+    #[test]
+    fn large_frames_in_allocated_space_leave_nothing_to_the_page_cache() {
         let directory = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).expect("directory");
         let path = directory.path().join("extent");
         std::fs::write(&path, []).expect("file");
@@ -170,11 +264,20 @@ mod tests {
             println!("NOT TESTED: the file system has no direct writes");
             return;
         };
-        let frame = pattern(WRITE_BYTES_MIN + 5000, 1);
-        let written = direct.write_pages(&[IoSlice::new(&frame)], 100).expect("writes");
-        assert_eq!(written, 3996..3996 + WRITE_BYTES_MIN);
-        let small = direct.write_pages(&[IoSlice::new(&frame[..5000])], 4096).expect("writes");
-        assert!(small.is_empty());
+        direct.resized(4 * LARGE as u64);
+        let mut end = 0;
+        let buffered = [LARGE, LARGE, 5000, LARGE, LARGE].map(|bytes| {
+            let mut found = Vec::new();
+            let note = |slices: Vec<IoSlice<'_>>, offset: u64| {
+                found.push((offset as usize % PAGE_BYTES, slices.iter().map(|slice| slice.len()).sum::<usize>()));
+                Ok(())
+            };
+            direct.write(&[IoSlice::new(&pattern(bytes, 1))], end, note).expect("writes");
+            end += bytes as u64;
+            found
+        });
+        // The small frame begins with its page, and the next one shares its last. The last one ends beyond the space.
+        assert_eq!(buffered, [vec![], vec![], vec![(0, 5208)], vec![(1112, 2984)], vec![(0, 1320)]]);
     }
 
     #[test]

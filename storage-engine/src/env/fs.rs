@@ -149,16 +149,10 @@ impl DiskFile for RealFile {
     }
 
     fn write_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
-        let pages = match &self.direct {
-            Some(direct) => direct.write_pages(slices, offset)?,
-            None => 0..0,
-        };
-        let bytes = slices.iter().map(|slice| slice.len()).sum();
-        for rest in [0..pages.start, pages.end..bytes] {
-            let start = rest.start as u64;
-            self.write_buffered(direct::part(slices, rest).map(IoSlice::new).collect(), offset + start)?;
+        match &self.direct {
+            Some(direct) => direct.write(slices, offset, |rest, offset| self.write_buffered(rest, offset)),
+            None => self.write_buffered(slices.to_vec(), offset),
         }
-        Ok(())
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
@@ -202,11 +196,15 @@ impl DiskFile for RealFile {
         if bytes <= present {
             return Ok(());
         }
-        Ok(rustix::fs::fallocate(&self.file, rustix::fs::FallocateFlags::empty(), present, bytes - present)?)
+        rustix::fs::fallocate(&self.file, rustix::fs::FallocateFlags::empty(), present, bytes - present)?;
+        self.direct.iter().for_each(|direct| direct.resized(bytes));
+        Ok(())
     }
 
     fn truncate(&self, bytes: u64) -> io::Result<()> {
-        self.file.set_len(bytes)
+        self.file.set_len(bytes)?;
+        self.direct.iter().for_each(|direct| direct.resized(bytes));
+        Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
