@@ -112,33 +112,63 @@ fn next_columns<'a>(shards: &mut [Unread<'a>], bytes_max: usize) -> Vec<&'a [u8]
 
 /// `shards` begin with the last one.
 fn sums<const HAS_WEIGHTED: bool>(shards: &[&[u8]], sum: &mut [u8], weighted: &mut [u8]) {
+    #[cfg(target_arch = "x86_64")]
+    #[expect(unsafe_code, reason = "the standard library has no safe call of a function for AVX2")]
+    if is_x86_feature_detected!("avx2") {
+        // SAFETY: the processor has AVX2, which is the only requirement of the function.
+        return unsafe { sums_avx2::<HAS_WEIGHTED>(shards, sum, weighted) };
+    }
+    sums_with::<HAS_WEIGHTED>(shards, sum, weighted, |_| {});
+}
+
+/// The loop mostly waits for memory, since the processor's own prefetching ends at each page.
+#[cfg(target_arch = "x86_64")]
+#[target_feature(enable = "avx2")]
+fn sums_avx2<const HAS_WEIGHTED: bool>(shards: &[&[u8]], sum: &mut [u8], weighted: &mut [u8]) {
+    use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
+    const AHEAD_BYTES: usize = 768;
+    let prefetch = |at: &[u8]| _mm_prefetch::<_MM_HINT_T0>(at.as_ptr().wrapping_add(AHEAD_BYTES).cast());
+    sums_with::<HAS_WEIGHTED>(shards, sum, weighted, prefetch);
+}
+
+#[inline(always)]
+fn sums_with<const HAS_WEIGHTED: bool>(
+    shards: &[&[u8]],
+    sum: &mut [u8],
+    weighted: &mut [u8],
+    prefetch: impl Fn(&[u8]),
+) {
     let whole = sum.len() / REGISTERS_BYTES * REGISTERS_BYTES;
     for at in (0..whole).step_by(REGISTERS_BYTES) {
-        sums_at::<REGISTERS_BYTES, HAS_WEIGHTED>(shards, at, sum, weighted);
+        sums_at::<REGISTERS_BYTES, HAS_WEIGHTED>(shards, at, sum, weighted, &prefetch);
     }
     for at in whole..sum.len() {
-        sums_at::<1, HAS_WEIGHTED>(shards, at, sum, weighted);
+        sums_at::<1, HAS_WEIGHTED>(shards, at, sum, weighted, |_| {});
     }
 }
 
-#[inline]
+#[inline(always)]
 fn sums_at<const BYTES: usize, const HAS_WEIGHTED: bool>(
     shards: &[&[u8]],
     at: usize,
     sum: &mut [u8],
     weighted: &mut [u8],
+    prefetch: impl Fn(&[u8]),
 ) {
     let (mut first, mut second) = ([0; BYTES], [0; BYTES]);
     for shard in shards {
         let columns = &shard[at..at + BYTES];
+        prefetch(columns);
         add(&mut first, columns);
         if HAS_WEIGHTED {
             double(&mut second);
             add(&mut second, columns);
         }
     }
+    prefetch(&sum[at..]);
     sum[at..at + BYTES].copy_from_slice(&first);
     if HAS_WEIGHTED {
+        prefetch(&weighted[at..]);
         weighted[at..at + BYTES].copy_from_slice(&second);
     }
 }
