@@ -248,6 +248,7 @@ async fn rebuild(server: &Server, bytes: u64, results: &mut Results) -> anyhow::
 async fn writes_beside_rebuild(server: &Server, bytes: u64, seconds: f64, results: &mut Results) -> anyhow::Result<()> {
     let monitor = server.monitor.as_ref().context("this release does not report its copies")?;
     StoredObjects::put(&server.endpoint, REBUILT.puts(f64::from(u16::MAX), bytes)).await?;
+    rebuilds::stored_bytes_at_rest(monitor).await?;
     rustix::fs::sync();
     let small = async || {
         let puts = LoadOptions { rate: Some(SMALL_PUTS_PER_SECOND), ..LOADS[0].puts(seconds, u64::MAX) };

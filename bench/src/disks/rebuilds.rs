@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use tokio::time::{Instant, sleep};
 
 use super::BUCKET;
@@ -32,7 +32,7 @@ pub async fn lose_disk_and_wait(server: &Server) -> anyhow::Result<Rebuilt> {
 }
 
 async fn of_onggi(server: &Server, monitor: &Monitor) -> anyhow::Result<Rebuilt> {
-    let mut before = monitor.stored_bytes().await?;
+    let mut before = stored_bytes_at_rest(monitor).await?;
     let lost_bytes = before.pop().context("the server has no disk")?;
     let written = async || {
         let now: u64 = monitor.stored_bytes().await?.iter().take(before.len()).sum();
@@ -48,6 +48,19 @@ async fn of_onggi(server: &Server, monitor: &Monitor) -> anyhow::Result<Rebuilt>
             return Ok(Rebuilt { lost_bytes, written_bytes: written().await?, begun, ended });
         }
     }
+}
+
+/// Disks that were slow during an upload fetch their shards afterwards, which must not count as part of a rebuild.
+pub async fn stored_bytes_at_rest(monitor: &Monitor) -> anyhow::Result<Vec<u64>> {
+    let (begun, mut stored) = (Instant::now(), monitor.stored_bytes().await?);
+    while begun.elapsed() < REBUILD_MAX {
+        sleep(STEADY).await;
+        let earlier = std::mem::replace(&mut stored, monitor.stored_bytes().await?);
+        if stored == earlier {
+            return Ok(stored);
+        }
+    }
+    bail!("the disks are still written to {REBUILD_MAX:?} after the last upload")
 }
 
 /// MinIO moves the files of an object into the directory of its bucket when they are complete.
