@@ -2,7 +2,7 @@
 //! Owns: refusing what would mix data: a directory that is given twice, or one of another host or cluster. An empty one in
 //! place of a known disk is left alone.
 //! Does not own: making a directory a node (`identity`, `join`), the format of its files.
-//! Invariant: an empty directory is accepted as a new disk only if this host had no disk there.
+//! Invariant: an empty directory is accepted as a new disk only if this host had no disk there, or its node was removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -23,6 +23,8 @@ pub struct Directories {
     pub new: Vec<PathBuf>,
     /// Directories that could not be read, and why. Never all of them.
     pub failed: Vec<(PathBuf, String)>,
+    /// Those of `failed` that are empty, and the nodes that they had. The cluster may have removed these since.
+    pub emptied: Vec<(PathBuf, NodeId)>,
     /// The host that the members belong to. `None` if there are no members.
     pub host: Option<HostId>,
     pub disks: Vec<KnownDisk>,
@@ -72,6 +74,9 @@ pub fn classify(given: &[PathBuf], replaced: &[PathBuf]) -> Result<Directories> 
             Some(disk) if replaced.contains(&path) => drop(found.given_up.insert(NodeId(disk.node))),
             Some(disk) => {
                 found.failed.push((path.clone(), missing(&path, disk)));
+                if matches!(kind, Kind::Empty) {
+                    found.emptied.push((path, NodeId(disk.node)));
+                }
                 continue;
             }
             None => {}

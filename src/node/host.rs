@@ -185,7 +185,7 @@ impl Host {
     /// Adds new directories to this host one after the other, each as soon as the cluster answers.
     pub async fn add_drives(self, stop: CancellationToken) {
         let known = usize::from(self.directories.members.is_empty());
-        for data_dir in self.directories.new.iter().skip(known) {
+        for data_dir in self.directories.new.iter().skip(known).chain(self.in_place_of_removed()) {
             self.report_idle(data_dir, "it is being added to the cluster".to_owned());
             while let Some(added) = stop.run_until_cancelled(self.add_drive(data_dir)).await {
                 let Err(error) = added else { break };
@@ -195,6 +195,14 @@ impl Host {
                 }
             }
         }
+    }
+
+    /// Returns the empty directories whose node was removed while this process was not running, so that the host file
+    /// still lists it. Ask only at the start: after a later removal, the new disk is not mounted yet.
+    fn in_place_of_removed(&self) -> Vec<&PathBuf> {
+        let Some(serving) = self.parts.roster.serving() else { return Vec::new() };
+        let removed = self.directories.emptied.iter().filter(|(_, node)| is_removed(&serving, *node));
+        removed.map(|(data_dir, _)| data_dir).collect()
     }
 
     /// Removes the nodes of disks that the operator has given up, each when nothing needs it any more.
@@ -315,9 +323,6 @@ impl Host {
     fn file(&self) -> Option<HostFile> {
         let nodes = self.parts.roster.all();
         let first = nodes.iter().find(|node| node.is_in_use())?;
-        let placement = first.cluster.placement();
-        let is_removed =
-            |node: NodeId| placement.nodes.get(&node).is_some_and(|record| record.state == NodeState::Removed);
         let here = nodes.iter().map(|node| KnownDisk::new(node.number(), node.identity.disk, &node.data_dir));
         let mut disks: Vec<KnownDisk> = here.collect();
         for known in &self.directories.disks {
@@ -325,8 +330,8 @@ impl Host {
                 disks.push(known.clone());
             }
         }
-        disks.retain(|disk| !is_removed(NodeId(disk.node)));
-        let given_up = self.directories.given_up.iter().copied().filter(|node| !is_removed(*node));
+        disks.retain(|disk| !is_removed(first, NodeId(disk.node)));
+        let given_up = self.directories.given_up.iter().copied().filter(|node| !is_removed(first, *node));
         let recorded = nodes.iter().find_map(|node| node.host());
         let host = self.directories.host.or(recorded).unwrap_or(HostId::begun_by(first.number()));
         Some(HostFile::new(host, disks, given_up))
@@ -340,6 +345,10 @@ impl Host {
         tracing::warn!(disk = %data_dir.display(), why, "a disk is not in use");
         self.parts.roster.set_idle(data_dir, why);
     }
+}
+
+fn is_removed(seen_by: &LocalNode, node: NodeId) -> bool {
+    seen_by.cluster.placement().nodes.get(&node).is_some_and(|record| record.state == NodeState::Removed)
 }
 
 fn keep_everywhere(file: Option<HostFile>, data_dirs: &[PathBuf]) {

@@ -456,6 +456,33 @@ async fn a_drive_is_replaced_and_the_old_node_leaves() {
     wait("the host forgets it", || !std::fs::read_to_string(&file).unwrap().contains("given_up"));
 }
 
+#[test]
+fn a_new_drive_joins_where_one_was_removed_while_the_machine_was_off() {
+    let directory = TempDir::new().unwrap();
+    let place = Place::new(&directory, &["a", "b", "c", "d"]);
+    let in_use = |node: &Node| -> BTreeSet<u64> {
+        let status = node.admin_json(&["status"]);
+        status["drives"].as_array().unwrap().iter().map(|drive| drive["node"].as_u64().unwrap()).collect()
+    };
+    let node = place.start();
+    let files: Vec<PathBuf> = place.data_dirs[..3].iter().map(|data_dir| data_dir.join("peer/host.json")).collect();
+    let listing = || std::fs::read_to_string(&files[0]).unwrap_or_default();
+    wait("all disks are listed", || listing().contains(place.data_dirs[3].to_str().unwrap()));
+    let before = listing();
+    node.admin_ok(&["node", "drain", "4"]);
+    wait("it is removed", || node.admin(&["node", "remove", "4"]).status.success());
+    assert_eq!(node.terminate().code(), Some(0));
+    // A machine that was off has not noted the removal.
+    files.iter().for_each(|file| std::fs::write(file, &before).unwrap());
+
+    hide(&place.data_dirs[3]);
+    std::fs::create_dir(&place.data_dirs[3]).unwrap();
+    let node = place.start();
+    wait("the new disk is in use", || in_use(&node) == BTreeSet::from([1, 2, 3, 5]));
+    let failures = node.admin_json(&["status"])["failures"].to_string();
+    assert!(!failures.contains("is the disk mounted?"), "{failures}");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_hosts_of_two_drives_lose_one() {
     let directory = TempDir::new().unwrap();
