@@ -10,7 +10,7 @@ mod rebuilds;
 mod server;
 
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use futures::future::try_join_all;
@@ -258,7 +258,12 @@ async fn writes_beside_rebuild(server: &Server, bytes: u64, seconds: f64, result
     server.lose_disk()?;
     probes::longest_gap(&server.endpoint, BUCKET, AFTERMATH).await?;
     monitor.wait_for_move().await?;
+    // The last disk is the lost one.
+    let stored = async || anyhow::Ok(monitor.stored_bytes().await?.iter().rev().skip(1).sum::<u64>());
+    let (before, begun) = (stored().await?, Instant::now());
     results.add_runs("during a rebuild: PUT 4 KiB", &[small().await?]);
+    let rebuilt_mib = stored().await?.saturating_sub(before) as f64 / f64::from(1 << 20);
+    results.add("during a rebuild: its MiB per second", rebuilt_mib / begun.elapsed().as_secs_f64());
     ensure!(monitor.is_moving().await?, "the rebuild was too short for the small writes: store more");
     Ok(())
 }

@@ -19,10 +19,12 @@ use std::sync::Arc;
 use onggi_storage_engine::env::Environment;
 use onggi_storage_engine::format::Level;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use crate::client::proposer::Proposer;
 use crate::client::reader::Reader;
 use crate::error::{Error, ErrorKind, Result};
+use crate::hosts::ThisHost;
 use crate::id::{GroupId, OwnerKey, RequestId};
 use crate::metadata::command::{Change, Command};
 use crate::metadata::outcome::Outcome;
@@ -51,6 +53,7 @@ struct ClientParts {
     proposer: Proposer,
     reader: Reader,
     environment: Environment,
+    host: ThisHost,
     in_flight: Arc<Semaphore>,
 }
 
@@ -59,11 +62,12 @@ impl MetadataClient {
         routing: Routing,
         environment: Environment,
         admission: Admission,
+        host: ThisHost,
         proposals_in_flight_max: usize,
     ) -> Self {
         let in_flight = Arc::new(Semaphore::new(proposals_in_flight_max));
         let (proposer, reader) = (Proposer::new(routing.clone(), admission), Reader::new(routing));
-        Self { inner: Arc::new(ClientParts { proposer, reader, environment, in_flight }) }
+        Self { inner: Arc::new(ClientParts { proposer, reader, environment, host, in_flight }) }
     }
 
     /// Commits a change in the owner's group, or in the system group. A refusal is an `Outcome`, not an error.
@@ -113,13 +117,15 @@ impl MetadataClient {
             return Err(Error::new(ErrorKind::Overloaded, "too many changes are in progress; try again later"));
         };
         // Run in a task of its own: a closed connection must not cancel the proposal, because a retry needs its answer.
-        let proposer = self.inner.proposer.clone();
+        let (proposer, begun) = (self.inner.proposer.clone(), Instant::now());
         let proposal = tokio::spawn(async move {
             let outcome = proposer.propose(command).await;
             drop(permit);
             outcome
         });
-        proposal.await.map_err(|panic| Error::caused_by(ErrorKind::OutcomeUnknown, "commit", panic))?
+        let outcome = proposal.await.map_err(|panic| Error::caused_by(ErrorKind::OutcomeUnknown, "commit", panic))?;
+        self.inner.host.note_commit(begun.elapsed());
+        outcome
     }
 
     /// Returns the format level of the cluster, as far as this node knows it. A kind of change that came with a later

@@ -16,7 +16,7 @@ use onggi_storage_engine::format::Level;
 use crate::client::MetadataClient;
 use crate::client::placement::{Placement, PlacementView};
 use crate::cluster::start::background::Tasks;
-use crate::data::{DataClient, DataNode, ReplicationStatus, SweepStatus, ask_fill_report};
+use crate::data::{Code, DataClient, DataNode, ReplicationStatus, SweepStatus, ask_fill_report};
 use crate::error::Result;
 use crate::hosts::ThisHost;
 use crate::id::{GroupId, NodeId};
@@ -80,7 +80,7 @@ struct ClusterParts {
     repair_is_held: Arc<AtomicBool>,
     gone: GoneNodes,
     host: ThisHost,
-    safety: SafetyOptions,
+    code: Code,
     tasks: Tasks,
 }
 
@@ -191,10 +191,14 @@ impl Cluster {
     /// Returns what may fail at this moment, as far as this node knows.
     pub fn safety(&self) -> Safety {
         let rooms = self.inner.data.rooms();
-        // While clients are idle, all disks are faster than the limit by about as much as this one.
-        let rate = self.inner.safety.repair_bytes_per_second.max(self.inner.data.repaired_bytes_per_second());
-        let options = SafetyOptions { repair_bytes_per_second: rate, ..self.inner.safety };
+        let rate = self.inner.groups.repair_rate().expected(self.inner.data.repaired_bytes_per_second());
+        let options = SafetyOptions { code: self.inner.code, repair_bytes_per_second: rate };
         Safety::of(&self.placement(), options, |node| self.is_up(node), |node| rooms.of(node))
+    }
+
+    /// Returns how fast this node may repair at this moment if clients are served.
+    pub fn repair_limit_bytes_per_second(&self) -> u64 {
+        self.inner.groups.repair_rate().bytes_per_second()
     }
 
     pub fn this_host(&self) -> &ThisHost {

@@ -1,10 +1,14 @@
-//! What only the process of a host knows, and repairs depend on: whether it serves clients, and which of its disks it
-//! has given up (docs/internals/volumes.md, "The pace").
-//! Owns: when a host counts as idle, asking the other hosts (`HOST_STATE`), and the encoding of the answer.
-//! Invariant: a host that is up and gives no answer, like one of an earlier release, is busy and has lost no disk.
+//! What only the process of a host knows, and repairs depend on: whether it serves clients, how much repairs delay them,
+//! and which of its disks it has given up (docs/internals/volumes.md, "The pace").
+//! Owns: when a host counts as idle, asking the other hosts (`HOST_STATE`), and the encoding of that call.
+//! Invariant: a host that is up and gives no answer, like one of an earlier release, is busy, allows repairs their whole
+//! rate, and has lost no disk.
+
+mod repair_share;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,6 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::client::placement::{Placement, PlacementView};
 use crate::error::Result;
+use crate::hosts::repair_share::{PERCENT_MIN, RepairShare};
 use crate::id::{HostId, NodeId};
 use crate::metadata::field::{Field, Record};
 use crate::peer::{Caller, Handler, Method, Payload, Peers};
@@ -32,13 +37,28 @@ const ASK_FOR: Duration = Duration::from_secs(60);
 pub struct ThisHost {
     last_use: Arc<Mutex<Option<Instant>>>,
     failed: Arc<Mutex<BTreeSet<NodeId>>>,
+    repair_share: Arc<Mutex<RepairShare>>,
 }
 
-#[derive(Debug, Default, PartialEq, Field, Record)]
+#[derive(Debug, PartialEq, Field, Record)]
+#[record("question for the state of a host")]
+struct HostQuestion {
+    /// The node that asks has repaired something since its last question.
+    has_repaired: bool,
+}
+
+#[derive(Debug, PartialEq, Field, Record)]
 #[record("state of a host")]
 struct HostState {
     is_idle: bool,
     failed: Vec<NodeId>,
+    repair_percent: u32,
+}
+
+impl Default for HostState {
+    fn default() -> Self {
+        Self { is_idle: false, failed: Vec::new(), repair_percent: 100 }
+    }
 }
 
 impl ThisHost {
@@ -56,12 +76,32 @@ impl ThisHost {
         self.failed.lock().insert(node);
     }
 
+    /// Notes how long a change that was made from this host took.
+    pub(crate) fn note_commit(&self, took: Duration) {
+        self.repair_share.lock().note_commit(took, Instant::now());
+    }
+
+    fn note_repair(&self) {
+        self.repair_share.lock().note_repair(Instant::now());
+    }
+
+    fn repair_percent(&self) -> u32 {
+        self.repair_share.lock().percent(Instant::now())
+    }
+
     pub(crate) fn handler(&self) -> impl Handler {
         let host = self.clone();
-        move |_from: Caller, _request: Bytes| -> BoxFuture<'static, Result<Payload>> {
-            let state = HostState { is_idle: host.is_idle(), failed: host.failed.lock().iter().copied().collect() };
-            Box::pin(ready(Ok(vec![state.to_bytes()])))
+        move |_from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
+            Box::pin(ready(host.answer(&request)))
         }
+    }
+
+    fn answer(&self, request: &Bytes) -> Result<Payload> {
+        if HostQuestion::from_bytes(request)?.has_repaired {
+            self.note_repair();
+        }
+        let failed = self.failed.lock().iter().copied().collect();
+        Ok(vec![HostState { is_idle: self.is_idle(), failed, repair_percent: self.repair_percent() }.to_bytes()])
     }
 }
 
@@ -78,6 +118,8 @@ struct Others {
     state: Mutex<HostState>,
     wanted_until: Mutex<Option<Instant>>,
     wanted: Notify,
+    /// Since they were last asked.
+    has_repaired: AtomicBool,
 }
 
 impl Hosts {
@@ -89,6 +131,18 @@ impl Hosts {
     pub fn are_idle(&self) -> bool {
         self.keep_asking();
         self.here.is_idle() && self.others.state.lock().is_idle
+    }
+
+    /// Notes that this node has repaired something, which may delay the clients of any host.
+    pub fn note_repair(&self) {
+        self.others.has_repaired.store(true, Ordering::Relaxed);
+        self.here.note_repair();
+        self.keep_asking();
+    }
+
+    /// Returns the least share of their rate that any host allows repairs. This asks nobody; `note_repair` does.
+    pub fn repair_percent(&self) -> u32 {
+        self.here.repair_percent().min(self.others.state.lock().repair_percent).max(PERCENT_MIN)
     }
 
     /// Returns whether the node's host has given up its disk.
@@ -107,7 +161,8 @@ impl Hosts {
         loop {
             self.others.wanted.notified().await;
             while self.others.wanted_until.lock().is_some_and(|until| Instant::now() < until) {
-                let state = ask(&peers, other_hosts(&placement.now(), node, &peers)).await;
+                let question = HostQuestion { has_repaired: self.others.has_repaired.swap(false, Ordering::Relaxed) };
+                let state = ask(&peers, other_hosts(&placement.now(), node, &peers), &question).await;
                 *self.others.state.lock() = state;
                 sleep(ASK_INTERVAL).await;
             }
@@ -124,15 +179,16 @@ fn other_hosts(placement: &Placement, node: NodeId, peers: &Peers) -> Vec<NodeId
     by_host.into_values().collect()
 }
 
-async fn ask(peers: &Peers, nodes: Vec<NodeId>) -> HostState {
+async fn ask(peers: &Peers, nodes: Vec<NodeId>, question: &HostQuestion) -> HostState {
     let ask_one = async |node| {
-        let answer = peers.call(node, Method::HOST_STATE, Payload::new(), CALL_LIMIT).await.ok()?;
+        let answer = peers.call(node, Method::HOST_STATE, vec![question.to_bytes()], CALL_LIMIT).await.ok()?;
         HostState::from_bytes(&answer).ok()
     };
     let states: Vec<HostState> =
         join_all(nodes.into_iter().map(ask_one)).await.into_iter().map(Option::unwrap_or_default).collect();
     HostState {
         is_idle: states.iter().all(|state| state.is_idle),
+        repair_percent: states.iter().map(|state| state.repair_percent).fold(100, u32::min),
         failed: states.into_iter().flat_map(|state| state.failed).collect(),
     }
 }

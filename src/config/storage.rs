@@ -46,6 +46,9 @@ section! {
         /// The same while no machine has served a client for half a second, if it is higher. If only
         /// `repair_bytes_per_second` is set, that applies here, too.
         repair_idle_bytes_per_second: ByteSize = ByteSize::mib(256);
+        /// Lowers `repair_bytes_per_second`, down to a quarter, while repairs make writes slower than usual. Without it,
+        /// data is safe again sooner.
+        repair_adaptive: bool = true;
         /// How often a node compares the metadata of its groups with the chunks that it has, and fetches missing ones.
         repair_interval: Duration = Duration::from_secs(60 * 60);
         /// How long unreferenced chunks are kept. This must be longer than any upload takes from its last byte to its

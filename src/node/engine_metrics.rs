@@ -131,6 +131,11 @@ fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
             replication.repair.repaired_bytes_per_second,
         ),
         (
+            "repair_limit_bytes_per_second",
+            "Limit for repairs while clients are served; below the setting while repairs delay writes",
+            node.cluster.repair_limit_bytes_per_second(),
+        ),
+        (
             "host_idle",
             "1 if this machine has served no client for half a second; repairs are faster while that holds for all",
             u64::from(node.cluster.this_host().is_idle()),

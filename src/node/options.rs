@@ -98,6 +98,7 @@ pub fn cluster(config: &Config, identity: &NodeIdentity, host: ThisHost, data_ke
         repair: RepairOptions {
             bytes_per_second: config.storage.repair_bytes_per_second.0,
             idle_bytes_per_second: config.storage.repair_idle_bytes_per_second.0,
+            is_adaptive: config.storage.repair_adaptive,
             pass_interval: config.storage.repair_interval,
         },
         encryption: data_key.map(|key| EncryptionOptions { key, is_for_all: config.storage.encrypt }),

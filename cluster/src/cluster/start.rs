@@ -291,8 +291,7 @@ impl Starting {
         let environment = engine.environment().clone();
         let queues = BlobQueues::new(environment.clock.clone(), options.sweep_grace);
         let hosts = Hosts::new(options.host.clone());
-        let repair_rate = RepairRate::new(options.repair.bytes_per_second);
-        let repair_rate = Arc::new(repair_rate.while_idle(options.repair.idle_bytes_per_second, hosts.clone()));
+        let repair_rate = Arc::new(RepairRate::new(&options.repair, hosts.clone()));
         let may_found = membership.as_ref().is_none_or(|membership| membership.founder);
         let group_options = GroupSetOptions {
             node: options.node,
@@ -318,8 +317,13 @@ impl Starting {
 
         let admission = Admission::new(engine.disk().health().clone());
         let routing = Routing::new(options.node, groups.clone(), placement.clone(), peers.clone(), level.clone());
-        let in_flight_max = options.proposals_in_flight_max;
-        let metadata = MetadataClient::new(routing.clone(), environment.clone(), admission.clone(), in_flight_max);
+        let metadata = MetadataClient::new(
+            routing.clone(),
+            environment.clone(),
+            admission.clone(),
+            options.host.clone(),
+            options.proposals_in_flight_max,
+        );
         let parts = Parts { node: options.node, groups, placement, metadata, peers };
         let (replicas, replica_watch) = watch::channel(Arc::new(replica_map(&parts.placement.now())));
         let data = DataNode::new(DataNodeOptions {

@@ -40,6 +40,8 @@ pub struct RepairOptions {
     pub bytes_per_second: u64,
     /// The same while no host serves clients, if it is higher.
     pub idle_bytes_per_second: u64,
+    /// Whether `bytes_per_second` is lowered while repairs delay writes.
+    pub is_adaptive: bool,
     /// Interval for comparing all records with the chunks on this node.
     pub pass_interval: Duration,
 }
@@ -50,6 +52,7 @@ impl Default for RepairOptions {
         Self {
             bytes_per_second: 64 << 20,
             idle_bytes_per_second: 256 << 20,
+            is_adaptive: true,
             pass_interval: Duration::from_secs(60 * 60),
         }
     }

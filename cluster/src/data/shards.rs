@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::TryFutureExt;
 use futures::future::BoxFuture;
+use onggi_storage_engine::env::BUFFER_BYTES;
 
 use crate::blocking;
 use crate::data::code;
@@ -65,10 +66,12 @@ fn enough(set: &ReplicaSet, Answers { found, faults }: Answers<Shard>) -> Result
 }
 
 async fn computed(found: Vec<Shard>, data_shards: u8, wanted: u8) -> Result<Bytes> {
-    // A sum takes no longer than a copy. The second parity takes a millisecond, for which small requests must not wait.
+    // A sum takes no longer than a copy. The second parity takes a millisecond, for which small requests must not wait,
+    // and so does new memory for a shard that fits no kept buffer.
     let is_sum = found.iter().all(|(shard, _)| *shard <= data_shards) && wanted <= data_shards;
+    let is_quick = is_sum && found.iter().all(|(_, bytes)| bytes.len() <= BUFFER_BYTES);
     let restore = move || Ok(code::restore(&found, data_shards, wanted));
-    let restored = if is_sum { restore() } else { blocking::run("restore a shard", restore).await }?;
+    let restored = if is_quick { restore() } else { blocking::run("restore a shard", restore).await }?;
     restored.ok_or_else(|| Error::new(ErrorKind::Corrupt, "the shards of a chunk do not match"))
 }
 

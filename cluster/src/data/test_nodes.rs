@@ -153,7 +153,7 @@ impl TestNodes {
                 encryption: None,
             },
             repair_interval: Duration::from_secs(3600),
-            repair_rate: Arc::new(RepairRate::new(64 << 20)),
+            repair_rate: Arc::new(RepairRate::fixed(64 << 20)),
             sweep: SweepOptions { interval: Duration::from_secs(3600), grace: GRACE },
             take_seat: Arc::new(|_, _| Box::pin(std::future::ready(Ok(())))),
         });

@@ -29,6 +29,18 @@ impl Machines {
         Self { hosts, each, network }
     }
 
+    /// Lets a host serve clients for some seconds, whose commits take so many milliseconds.
+    pub fn serve(&self, host: usize, seconds: u64, commit_ms: u64) -> impl Future<Output = ()> + use<> {
+        let host = self.each[host].clone();
+        async move {
+            for _ in 0..200 * seconds {
+                host.note_use();
+                host.note_commit(Duration::from_millis(commit_ms));
+                sleep(Duration::from_millis(5)).await;
+            }
+        }
+    }
+
     async fn are_idle_soon(&self) -> bool {
         self.hosts.are_idle();
         sleep(NOTICED).await;
@@ -78,9 +90,19 @@ async fn nobody_is_asked_while_nobody_wants_to_know_and_old_answers_do_not_count
     assert!(!machines.hosts.are_idle());
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_question_is_no_repair() {
+    let machines = Machines::new();
+    machines.hosts.note_repair();
+    machines.serve(1, 30, 5).await;
+    machines.serve(1, 3, 50).await;
+    assert_eq!(machines.hosts.repair_percent(), 100);
+}
+
 #[test]
 fn bytes_of_version_1() {
-    let state = HostState { is_idle: true, failed: vec![NodeId(3), NodeId(300)] };
-    assert_eq!(state.to_bytes().as_ref(), [1, 1, 2, 3, 0xAC, 2]);
+    let state = HostState { is_idle: true, failed: vec![NodeId(3), NodeId(300)], repair_percent: 35 };
+    assert_eq!(state.to_bytes().as_ref(), [1, 1, 2, 3, 0xAC, 2, 35]);
+    assert_eq!(HostQuestion { has_repaired: true }.to_bytes().as_ref(), [1, 1]);
     assert_eq!(HostState::from_bytes(&state.to_bytes()).expect("reads"), state);
 }

@@ -136,7 +136,7 @@ impl GroupSet {
         &self.options.snapshot_files
     }
 
-    pub(super) fn repair_rate(&self) -> &Arc<RepairRate> {
+    pub(crate) fn repair_rate(&self) -> &Arc<RepairRate> {
         &self.options.repair_rate
     }
 

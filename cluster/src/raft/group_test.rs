@@ -214,7 +214,7 @@ async fn a_snapshot_for_which_there_is_no_room_does_not_fill_the_drive() {
     let written = files.write(state.clone(), &path).await;
     assert_eq!(written.err().map(|error| error.kind()), Some(ErrorKind::Full));
     assert!(files.fs.list(&files.directory).expect("lists").is_empty(), "half a file is left");
-    let receiver = Arc::new(SnapshotReceiver::new(files.clone(), Arc::new(RepairRate::new(64 << 20))));
+    let receiver = Arc::new(SnapshotReceiver::new(files.clone(), Arc::new(RepairRate::fixed(64 << 20))));
     let vote = Vote { leader_id: LeaderId { term: 1, node_id: 2 }, committed: true };
     let begun = receiver.begin(NodeId(2), GroupId::SYSTEM, vote, 3 << 20).await;
     assert_eq!(begun.err().map(|error| error.kind()), Some(ErrorKind::Full));

@@ -78,7 +78,7 @@ async fn start() -> BTreeMap<NodeId, Node> {
             blob_changes: BlobQueues::new(Arc::new(SystemClock), Duration::ZERO).changes(),
             disk: engine.disk().health().clone(),
             level: FormatLevel::default(),
-            repair_rate: Arc::new(RepairRate::new(64 << 20)),
+            repair_rate: Arc::new(RepairRate::fixed(64 << 20)),
         };
         let opening = if node == ANNA { Opening::Found } else { Opening::Join };
         let groups = GroupSet::open(options, opening).await.expect("opens");

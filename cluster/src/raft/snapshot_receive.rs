@@ -266,7 +266,7 @@ mod tests {
 
     async fn receiver(engine: &TestEngine, bytes_per_second: u64) -> Arc<SnapshotReceiver> {
         let files = SnapshotFiles::of(&engine.open().await);
-        Arc::new(SnapshotReceiver::new(files, Arc::new(RepairRate::new(bytes_per_second))))
+        Arc::new(SnapshotReceiver::new(files, Arc::new(RepairRate::fixed(bytes_per_second))))
     }
 
     #[tokio::test]

@@ -24,7 +24,7 @@ use crate::metadata::{membership, volume};
 use crate::placement::mover::{
     AutoSplit, Director, GroupMover, HasBytes, LocalGroups, PlacementUpdater, Splitter, VolumeDirector,
 };
-use crate::placement::{Parts, SafetyOptions, Surveyor};
+use crate::placement::{Parts, Surveyor};
 use crate::raft::GroupSet;
 use crate::store_view::StoreView;
 
@@ -47,10 +47,7 @@ impl Starting {
             repair_is_held: Arc::default(),
             gone: self.gone.clone(),
             host: self.options.host.clone(),
-            safety: SafetyOptions {
-                code: self.options.code,
-                repair_bytes_per_second: self.options.repair.bytes_per_second,
-            },
+            code: self.options.code,
             tasks: Tasks::default(),
         };
         Cluster { inner: Arc::new(inner) }
