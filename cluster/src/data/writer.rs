@@ -3,6 +3,7 @@
 //! Does not own: which replicas exist, and which of them the writer waits for (`replicated_blob`).
 //! Invariant: the content that `finish` returns is durable, or contains the bytes itself.
 
+mod intakes;
 mod quorum;
 mod replicated_blob;
 
@@ -26,6 +27,7 @@ use crate::data::repair::RepairQueue;
 use crate::data::replica_map::{Holder, ReplicaMapWatch, ReplicaSet};
 use crate::data::rooms::{Room, Rooms};
 use crate::data::volume_choice;
+use crate::data::writer::intakes::Intakes;
 use crate::data::writer::replicated_blob::{Replica, ReplicatedBlob};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, ChunkId, NodeId, OwnerKey};
@@ -273,13 +275,15 @@ pub struct Destination {
     repairs: RepairQueue,
     pub counters: Arc<Counters>,
     pub background: Arc<Semaphore>,
+    intakes: Intakes,
 }
 
 impl Destination {
     pub fn new(parts: DestinationParts) -> Self {
         let DestinationParts { node, chunks, remote, replicas, rooms, random, repairs, counters } = parts;
         let (background, blobs) = (Arc::new(Semaphore::new(BACKGROUND_BODIES_MAX)), AtomicU64::new(random.next_u64()));
-        Self { node, chunks, remote, replicas, rooms, random, blobs, repairs, counters, background }
+        let intakes = Intakes::default();
+        Self { node, chunks, remote, replicas, rooms, random, blobs, repairs, counters, background, intakes }
     }
 
     /// Returns the most data shards of a volume that takes new blobs, or 0 if all have copies.

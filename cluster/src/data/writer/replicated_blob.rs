@@ -22,6 +22,7 @@ use crate::data::writer::quorum::Quorum;
 use crate::data::writer::{APPENDS_IN_FLIGHT_MAX, Destination};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{ChunkId, NodeId};
+use crate::peer::payload_bytes;
 
 /// How often a waiting writer checks whether the replicas are still up.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -97,7 +98,12 @@ impl ReplicatedBlob {
         for replica in self.quorum.writing() {
             let part = &self.parts[replica];
             let (to, chunk) = (part.replica.clone(), chunks[usize::from(part.member.shard.unwrap_or(0))].clone());
-            let step = async move { (replica, to.append(chunk).await.map(Step::Appended)) };
+            let (destination, node, bytes) =
+                (self.destination.clone(), part.member.node, payload_bytes(&chunk.payload));
+            let step = async move {
+                let appended = to.append(chunk).await.inspect(|_| destination.intakes.note_stored(node, bytes));
+                (replica, appended.map(Step::Appended))
+            };
             self.start(replica, step);
         }
         Ok(())
@@ -123,6 +129,10 @@ impl ReplicatedBlob {
                     continue;
                 }
             }
+            // Bodies of few chunks never wait for room, and would pile up behind a busy disk.
+            if self.wait_for_busy(&self.behind_by(1), &mut stalled).await {
+                continue;
+            }
             // The voters after a move may already count before this node learns of it, so these nodes get some time,
             // too.
             let patience = self.patience().min(STALL_MAX.saturating_sub(stalled));
@@ -147,10 +157,12 @@ impl ReplicatedBlob {
                 self.wait(LOOK_EVERY).await;
                 continue;
             }
-            let mut laggards = self.quorum.writing();
-            laggards.retain(|replica| self.quorum.on_their_way(*replica) >= in_flight_max);
+            let laggards = self.behind_by(in_flight_max);
             if laggards.is_empty() {
                 return Ok(());
+            }
+            if self.wait_for_busy(&laggards, &mut stalled).await {
+                continue;
             }
             let patience = self.patience().min(STALL_MAX.saturating_sub(stalled));
             if patience.is_zero() {
@@ -161,6 +173,26 @@ impl ReplicatedBlob {
             }
             stalled += self.wait_for_laggards(patience).await;
         }
+    }
+
+    /// Returns the replicas to which at least so many chunks are on their way.
+    fn behind_by(&self, chunks: u32) -> Vec<usize> {
+        self.quorum.writing().into_iter().filter(|replica| self.quorum.on_their_way(*replica) >= chunks).collect()
+    }
+
+    /// Waits if one of these replicas gets a shard and is only busy, and returns whether it did. This takes no patience:
+    /// the repair would write as much to that disk, and read several times as much from the others.
+    async fn wait_for_busy(&mut self, laggards: &[usize], stalled: &mut Duration) -> bool {
+        let with_shards = laggards.iter().map(|replica| self.parts[*replica].member).filter(|to| to.shard.is_some());
+        let busy_for = with_shards.map(|to| self.destination.intakes.busy_for(to.node)).max().unwrap_or_default();
+        let limit = busy_for.min(STALL_MAX.saturating_sub(*stalled));
+        if limit.is_zero() {
+            return false;
+        }
+        let since = Instant::now();
+        self.wait(limit.min(LOOK_EVERY)).await;
+        *stalled += since.elapsed();
+        true
     }
 
     /// Returns how long it waited.

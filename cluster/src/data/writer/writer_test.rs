@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, try_join_all};
 use tokio_util::sync::CancellationToken;
 
 use crate::data::blob_changes::BlobLayout;
@@ -162,6 +162,34 @@ async fn a_slow_replica_is_dropped_and_its_memory_with_it() {
     let blob = blob_of(&content);
     assert_eq!(holders(&nodes, blob, &body).await, [1, 2]);
     assert_eq!(nodes.node(1).data.replication_status().dropped_replicas, 1, "before the reply");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_disk_keeps_its_shards_and_a_slow_one_does_not() {
+    // Each chunk takes as long in both cases, but the disk stores 25 MiB/s in one and 3 in the other.
+    for (clients, dropped) in [(8, 0), (1, 1)] {
+        let nodes = TestNodes::start(4, 3).await;
+        nodes.set_shards(2, &[1, 2, 3, 4], &[1, 2, 3, 4]);
+        slow_down(&nodes, 4, Duration::from_millis(20));
+        let body = body(24 * CHUNK_BYTES as usize, 1);
+        try_join_all((0..clients).map(|_| nodes.node(1).put(&body))).await.expect("are stored");
+        assert_eq!(nodes.node(1).data.replication_status().dropped_replicas, dropped, "with {clients} clients");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_short_body_waits_for_a_busy_disk_but_not_for_one_that_has_stopped() {
+    let nodes = TestNodes::start(4, 3).await;
+    nodes.set_shards(2, &[1, 2, 3, 4], &[1, 2, 3, 4]);
+    // The disk counts as busy for an eighth of a second after this.
+    let (long, short) = (body(64 * CHUNK_BYTES as usize, 1), body(CHUNK_BYTES as usize, 2));
+    nodes.node(1).put(&long).await.expect("is stored");
+    for (delay_ms, expected_ms) in [(30, 30..40), (5000, 1..125), (5000, 0..10)] {
+        slow_down(&nodes, 4, Duration::from_millis(delay_ms));
+        let begun = tokio::time::Instant::now();
+        nodes.node(1).put(&short).await.expect("is stored");
+        assert!(expected_ms.contains(&begun.elapsed().as_millis()), "{:?} of {delay_ms} ms", begun.elapsed());
+    }
 }
 
 #[tokio::test(start_paused = true)]
