@@ -204,8 +204,9 @@ impl BlobRead {
     /// Returns where to read if a whole chunk comes next, and parity may take the place of a data shard. A *row*, the same
     /// range of each shard, is then read once, and not again to restore that shard.
     fn row_sources(&self) -> Option<RowSources> {
-        let is_whole = self.next.is_multiple_of(self.chunk_bytes) && self.end - self.next >= self.next_chunk().1.into();
-        (self.data_shards > 1 && is_whole).then(|| self.replicas.row_sources(self.blob)).flatten()
+        let (chunk, whole) = self.next_chunk();
+        let is_whole = self.next.is_multiple_of(self.chunk_bytes) && self.end - self.next >= whole.into();
+        (self.data_shards > 1 && is_whole).then(|| self.replicas.row_sources(chunk)).flatten()
     }
 
     /// Returns `false` if there is no memory for the rows of the next chunk.

@@ -5,6 +5,7 @@
 //! Invariant: a replica without the data never proves that it was deleted, while other replicas were not asked.
 
 mod loads;
+mod recent_shards;
 mod shard_reads;
 
 use std::ops::Range;
@@ -25,6 +26,7 @@ use crate::data::remote_chunks::RemoteChunks;
 use crate::data::repair::RepairQueue;
 use crate::data::replica_map::{ReplicaMapWatch, ReplicaSet};
 use crate::data::replica_reads::loads::Loads;
+use crate::data::replica_reads::recent_shards::RecentShards;
 pub(super) use crate::data::replica_reads::shard_reads::RowSources;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, ChunkId, NodeId};
@@ -52,6 +54,7 @@ struct Sources {
     counters: Arc<Counters>,
     hedges: Semaphore,
     loads: Loads,
+    recent: RecentShards,
 }
 
 pub struct ReplicaReadsOptions {
@@ -67,8 +70,9 @@ pub struct ReplicaReadsOptions {
 impl ReplicaReads {
     pub fn new(options: ReplicaReadsOptions) -> Self {
         let ReplicaReadsOptions { node, chunks, metadata, remote, replicas, repairs, counters } = options;
-        let (hedges, loads) = (Semaphore::new(HEDGES_MAX), Loads::default());
-        Self { inner: Arc::new(Sources { node, chunks, metadata, remote, replicas, repairs, counters, hedges, loads }) }
+        let (hedges, loads, recent) = (Semaphore::new(HEDGES_MAX), Loads::default(), RecentShards::default());
+        let sources = Sources { node, chunks, metadata, remote, replicas, repairs, counters, hedges, loads, recent };
+        Self { inner: Arc::new(sources) }
     }
 
     /// Returns verified bytes of a chunk that has `chunk_bytes` in total. A local copy that turns out to be damaged or
@@ -105,11 +109,11 @@ impl ReplicaReads {
         self.inner.replicas.borrow().set_of_blob(blob).map_or(1, |set| set.data_shards.max(1))
     }
 
-    /// Returns where the next chunk of a blob is best read, if its parity may be needed: a disk with a data shard is down or
-    /// busy.
-    pub fn row_sources(&self, blob: BlobId) -> Option<RowSources> {
-        let set = self.inner.replicas.borrow().set_of_blob(blob).ok()?;
-        self.inner.row_sources(set)
+    /// Returns where a chunk is best read, if its parity may be needed: a disk with a data shard is down or busy, or was at
+    /// the last read.
+    pub fn row_sources(&self, chunk: ChunkId) -> Option<RowSources> {
+        let set = self.inner.replicas.borrow().set_of_blob(chunk.blob()).ok()?;
+        self.inner.row_sources(set, chunk)
     }
 
     /// Returns the same verified range of all data shards of a chunk.

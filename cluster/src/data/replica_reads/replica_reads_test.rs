@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::data::code;
+use crate::data::replica_reads::recent_shards::REMEMBERED_FOR;
 use crate::data::test_nodes::{CHUNK_BYTES, OWNER, TestNode, TestNodes, body, layout_of};
 use crate::error::{ErrorKind, Result};
 use crate::id::{BlobId, NodeId, VolumeId};
@@ -177,7 +178,8 @@ async fn a_third_of_a_full_chunk_is_one_read() {
 /// Stores a body as 3 + 2 shards on nodes 1 to 5, in chunks of any size.
 async fn in_shards(nodes: &TestNodes, chunk_bytes: u32, bytes: usize) -> (Content, Bytes) {
     nodes.set_shards(3, &[1, 2, 3, 4, 5], &[1, 2, 3, 4, 5]);
-    let (blob, body) = (BlobId::in_volume(OWNER, 1, VolumeId(1), 1), body(bytes, 1));
+    let unique = nodes.node(1).engine.chunk_store().status().appends;
+    let (blob, body) = (BlobId::in_volume(OWNER, 1, VolumeId(1), unique), body(bytes, 1));
     for (number, chunk) in (0..).zip(body.chunks(chunk_bytes as usize)) {
         for ((shard, payload), node) in (0..).zip(code::encode(&[body.slice_ref(chunk)], 3, 2)).zip(nodes.all()) {
             node.engine.chunk_store().append(blob.shard(shard).chunk(number), payload).await.expect("is stored");
@@ -296,31 +298,60 @@ async fn timed_read(nodes: &TestNodes, id: u64, (content, body): &(Content, Byte
     (reads(nodes) - before, begun.elapsed())
 }
 
+async fn unread(nodes: &TestNodes) -> (Content, Bytes) {
+    in_shards(nodes, 3 * BUSY_SHARD_BYTES, (BUSY_CHUNKS * 3 * BUSY_SHARD_BYTES) as usize).await
+}
+
 /// Stores a body on nodes 1 to 5, of which the node `reader` knows that the others are busy.
 async fn on_busy_disks(nodes: &TestNodes, reader: u64) -> (Content, Bytes) {
-    let stored = in_shards(nodes, 3 * BUSY_SHARD_BYTES, (BUSY_CHUNKS * 3 * BUSY_SHARD_BYTES) as usize).await;
     queue_reads(nodes, (1..=5).filter(|id| *id != reader), BUSY);
-    timed_read(nodes, reader, &stored).await;
-    stored
+    timed_read(nodes, reader, &unread(nodes).await).await;
+    unread(nodes).await
+}
+
+/// Reads the body at node 6, and returns how many reads the nodes with its shards got.
+async fn reads_by_shard(nodes: &TestNodes, stored: &(Content, Bytes)) -> [u64; 5] {
+    let of_nodes = || [1, 2, 3, 4, 5].map(|id| nodes.node(id).engine.chunk_store().status().reads);
+    let before = of_nodes();
+    timed_read(nodes, 6, stored).await;
+    std::array::from_fn(|shard| of_nodes()[shard] - before[shard])
 }
 
 #[tokio::test(start_paused = true)]
 async fn disks_with_parity_help_busy_ones_and_are_left_alone_otherwise() {
     let nodes = TestNodes::start(6, 3).await;
-    let stored = on_busy_disks(&nodes, 6).await;
+    let stored = [on_busy_disks(&nodes, 6).await, unread(&nodes).await, unread(&nodes).await];
     let (before, begun) = (reads(&nodes), Instant::now());
-    join_all([(); 3].map(|()| timed_read(&nodes, 6, &stored))).await;
+    join_all(stored.iter().map(|stored| timed_read(&nodes, 6, stored))).await;
     let extra = reads(&nodes) - before - 3 * u64::from(BUSY_CHUNKS) * 3;
     assert!(extra <= 3, "{extra} reads were hedged, more than while the queues build up");
     let (time, without_parity) = (begun.elapsed(), 3 * BUSY * BUSY_CHUNKS);
     assert!(time <= without_parity * 3 / 4, "{time:?} of {without_parity:?}");
 
     queue_reads(&nodes, 1..=5, Duration::ZERO);
-    timed_read(&nodes, 6, &stored).await;
-    let parity_reads = || [4, 5].map(|id| nodes.node(id).engine.chunk_store().status().reads);
+    timed_read(&nodes, 6, &stored[0]).await;
+    assert_eq!(reads_by_shard(&nodes, &unread(&nodes).await).await[3..], [0, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_read_takes_the_shards_that_the_first_one_has_cached() {
+    let nodes = TestNodes::start(6, 3).await;
+    let (without_parity, with_parity) = (unread(&nodes).await, unread(&nodes).await);
+    let of_data = reads_by_shard(&nodes, &without_parity).await;
+    nodes.network.stop(NodeId(2));
+    let first = reads_by_shard(&nodes, &with_parity).await;
+    queue_reads(&nodes, [2], Duration::ZERO);
+    assert_ne!(first, of_data);
+    assert_eq!(reads_by_shard(&nodes, &with_parity).await, first);
+    sleep(REMEMBERED_FOR).await;
+    assert_eq!(reads_by_shard(&nodes, &with_parity).await, of_data, "parity costs processor time");
+
+    timed_read(&nodes, 6, &without_parity).await;
+    on_busy_disks(&nodes, 6).await;
+    let parity_reads = || [4, 5].map(|id| nodes.node(id).engine.chunk_store().status().reads).iter().sum::<u64>();
     let before = parity_reads();
-    timed_read(&nodes, 6, &stored).await;
-    assert_eq!(parity_reads(), before);
+    join_all([(); 2].map(|()| timed_read(&nodes, 6, &without_parity))).await;
+    assert!(parity_reads() - before <= 3, "{} reads of parity from busy disks", parity_reads() - before);
 }
 
 #[tokio::test(start_paused = true)]
@@ -333,11 +364,8 @@ async fn a_busy_disk_that_stops_answering_is_not_waited_for() {
     assert!(time < 2 * BUSY * BUSY_CHUNKS, "{time:?}");
 
     queue_reads(&nodes, [2], BUSY);
-    let of_node = || nodes.node(2).engine.chunk_store().status().reads;
     sleep(Duration::from_secs(1)).await;
-    let before = of_node();
-    timed_read(&nodes, 6, &stored).await;
-    assert_eq!(of_node() - before, u64::from(BUSY_CHUNKS), "it is asked again");
+    assert_eq!(reads_by_shard(&nodes, &unread(&nodes).await).await[1], u64::from(BUSY_CHUNKS), "it is asked again");
 }
 
 #[tokio::test(start_paused = true)]

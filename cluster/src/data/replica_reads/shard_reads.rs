@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, try_join_all};
 
 use super::Sources;
+use super::recent_shards::ShardSet;
 use crate::data::chunk_message::ChunkPiece;
 use crate::data::code::shard_bytes;
 use crate::data::hedging::Attempt;
@@ -50,6 +51,9 @@ impl Sources {
         range: Range<u32>,
     ) -> Result<Bytes> {
         let size = shard_bytes(bytes, set.data_shards);
+        if range.end == bytes {
+            self.recent.note(chunk, ShardSet::of(0..set.data_shards));
+        }
         let reads = (range.start / size..=(range.end - 1) / size).map(|number| {
             let begin = number * size;
             let range = range.start.max(begin) - begin..range.end.min(begin + size) - begin;
@@ -60,17 +64,20 @@ impl Sources {
         Ok(if pieces.len() == 1 { pieces.remove(0) } else { pieces.concat().into() })
     }
 
-    pub(super) fn row_sources(&self, set: Arc<ReplicaSet>) -> Option<RowSources> {
+    pub(super) fn row_sources(&self, set: Arc<ReplicaSet>, chunk: ChunkId) -> Option<RowSources> {
         let data = || set.voters.iter().take(set.data_shards.into());
         let lacks_data = data().any(|node| !self.is_up(*node));
-        if !lacks_data && !data().any(|node| self.loads.is_busy(*node)) {
+        let recent = self.recent.of(chunk);
+        let is_uncached = |shard: u8| recent.is_some_and(|recent| !recent.contains(shard));
+        if !lacks_data && !(0..set.data_shards).any(is_uncached) && !data().any(|node| self.loads.is_busy(*node)) {
             return None;
         }
         let mut places: Vec<(NodeId, u8)> = set.voters.iter().copied().zip(0..).collect();
         // Parity has to be computed with, the second one longer: it is read if that saves waiting for one or two reads more.
         let cost = |shard: u8| usize::from((shard + 1).saturating_sub(set.data_shards));
         places.sort_by_cached_key(|(node, shard)| {
-            (!self.is_up(*node), self.loads.is_lagging(*node), self.loads.pending(*node) + cost(*shard))
+            let wait = self.loads.pending(*node) + cost(*shard);
+            (!self.is_up(*node), self.loads.is_lagging(*node), is_uncached(*shard), wait)
         });
         Some(RowSources { set, places, lacks_data })
     }
@@ -79,6 +86,7 @@ impl Sources {
     pub(super) async fn read_row(&self, sources: RowSources, chunk: ChunkId, range: Range<u32>) -> Result<Vec<Bytes>> {
         let RowSources { set, places, .. } = sources;
         let (columns, needed) = (Columns { set: set.clone(), chunk, range }, usize::from(set.data_shards));
+        self.recent.note(chunk, ShardSet::of(places.iter().take(needed).map(|(_, shard)| *shard)));
         let attempts = shards::attempts(&places, |node, shard| self.shard_at(&columns, node, shard));
         // One more read helps only if a few disks are slow, and not all.
         let helps = |next, waited| {

@@ -1,0 +1,85 @@
+//! The shards from which this node has lately read each chunk. Those of busy disks are then in the page cache, so the next
+//! read takes the same ones.
+//! Invariant: at most `CHUNKS_MAX` chunks are remembered, and none for longer than `REMEMBERED_FOR`.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::id::ChunkId;
+
+/// 32 GiB of full chunks, which few page caches exceed.
+const CHUNKS_MAX: usize = 8192;
+
+/// Counted from the first read, so that a chunk which is read all the time is not restored from parity for ever.
+pub const REMEMBERED_FOR: Duration = Duration::from_secs(600);
+
+/// Numbers of shards, which are below 16.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ShardSet(u16);
+
+impl ShardSet {
+    pub fn of(shards: impl IntoIterator<Item = u8>) -> Self {
+        Self(shards.into_iter().fold(0, |bits, shard| bits | 1 << shard))
+    }
+
+    pub fn contains(self, shard: u8) -> bool {
+        self.0 >> shard & 1 == 1
+    }
+}
+
+#[derive(Default)]
+pub struct RecentShards(Mutex<Chunks>);
+
+#[derive(Default)]
+struct Chunks {
+    shards: BTreeMap<ChunkId, ShardSet>,
+    /// The same chunks with the time of their first read, the oldest first.
+    first_reads: VecDeque<(ChunkId, Instant)>,
+}
+
+impl RecentShards {
+    pub fn note(&self, chunk: ChunkId, shards: ShardSet) {
+        let mut chunks = self.0.lock();
+        if chunks.shards.insert(chunk, shards).is_none() {
+            chunks.first_reads.push_back((chunk, Instant::now()));
+            chunks.forget_old();
+        }
+    }
+
+    pub fn of(&self, chunk: ChunkId) -> Option<ShardSet> {
+        let mut chunks = self.0.lock();
+        chunks.forget_old();
+        chunks.shards.get(&chunk).copied()
+    }
+}
+
+impl Chunks {
+    fn forget_old(&mut self) {
+        while let Some((chunk, _)) =
+            self.first_reads.pop_front_if(|(_, at)| self.shards.len() > CHUNKS_MAX || at.elapsed() >= REMEMBERED_FOR)
+        {
+            self.shards.remove(&chunk);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::{BlobId, OwnerKey};
+
+    #[tokio::test(start_paused = true)]
+    async fn the_chunks_that_were_read_first_are_forgotten() {
+        let (recent, blob) = (RecentShards::default(), BlobId::new(OwnerKey(1), 2, 3));
+        let (first, later) = (ShardSet::of([0, 9]), ShardSet::of([1, 9]));
+        (0..=CHUNKS_MAX as u32).for_each(|number| recent.note(blob.chunk(number), first));
+        tokio::time::sleep(REMEMBERED_FOR / 2).await;
+        recent.note(blob.chunk(1), later);
+        assert_eq!([0, 1, 2].map(|number| recent.of(blob.chunk(number))), [None, Some(later), Some(first)]);
+        tokio::time::sleep(REMEMBERED_FOR / 2).await;
+        assert_eq!(recent.of(blob.chunk(1)), None);
+    }
+}
