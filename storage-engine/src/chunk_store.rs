@@ -143,6 +143,7 @@ impl ChunkStore {
 
     /// Like `read`, but from `start` to the end of the chunk, and past the page cache: repairs read each chunk once.
     pub async fn read_from(&self, chunk: ChunkId, start: u32) -> Result<Bytes> {
+        self.wake.was_read_by_repair.store(true, Ordering::Relaxed);
         self.blocking(move |store| store.read_from(chunk, start)).await
     }
 

@@ -3,6 +3,7 @@
 //! Each kind of work handles its own errors, so that a scrub that fails does not stop the garbage collector.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -29,6 +30,10 @@ const GARBAGE_PAUSE: Duration = Duration::from_secs(1);
 /// How often the scrubber checks whether a scrub is due.
 const SCRUB_TICK: Duration = Duration::from_secs(60);
 
+/// A scrub is so many times slower while repairs read from the disk: they are more urgent, and clients would wait for both.
+/// It does not stop, because moves can take weeks.
+const SCRUB_SLOWDOWN: u64 = 8;
+
 pub struct Background {
     pub(super) store: Arc<Store>,
     pub(super) wake: Arc<Wake>,
@@ -39,6 +44,8 @@ pub struct Background {
 pub struct Wake {
     pub garbage: Notify,
     pub scrub: Notify,
+    /// Since the last step of a scrub.
+    pub was_read_by_repair: AtomicBool,
 }
 
 impl Background {
@@ -88,6 +95,7 @@ impl Background {
                 if !asked && !self.scrub_is_due(&scrubber) {
                     continue;
                 }
+                self.wake.was_read_by_repair.store(false, Ordering::Relaxed);
                 let (returned, begun) = step_of(scrubber, Scrubber::begin).await;
                 scrubber = returned;
                 if let Err(error) = begun {
@@ -98,7 +106,10 @@ impl Background {
             let (returned, step) = step_of(scrubber, Scrubber::step).await;
             scrubber = returned;
             let next = match step {
-                Ok(ScrubStep::Read { bytes }) => limit.charge(bytes, Instant::now()),
+                Ok(ScrubStep::Read { bytes }) => {
+                    let gives_way = self.wake.was_read_by_repair.swap(false, Ordering::Relaxed);
+                    limit.charge(if gives_way { bytes * SCRUB_SLOWDOWN } else { bytes }, Instant::now())
+                }
                 Ok(ScrubStep::Finished) => {
                     tracing::info!(status = ?self.store.status().scrub, "scrub finished");
                     Instant::now()

@@ -157,6 +157,30 @@ async fn the_background_gives_room_back_and_stops_when_told() {
     store.close().await.expect("close");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_scrub_gives_way_to_repairs_and_still_ends() {
+    let directory = tempfile::tempdir().expect("directory");
+    let (store, _) = open(directory.path(), rocks(directory.path()));
+    tokio::spawn(store.background().run(CancellationToken::new()));
+    // The scrub needs half a second for these, in four steps.
+    for number in 0..4 {
+        let one = store.append(blob(number).chunk(0), vec![vec![7; 3 << 20].into()]).await.expect("append");
+        store.sync(&[one]).await.expect("sync");
+    }
+    for (is_repairing, expected) in [(true, 30..45), (false, 5..8)] {
+        store.scrub_now();
+        let mut tenths = 0;
+        while tenths == 0 || store.status().scrub.running {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            tenths += 1;
+            if is_repairing {
+                store.read_from(blob(0).chunk(0), (3 << 20) - 1).await.expect("read");
+            }
+        }
+        assert!(expected.contains(&tenths), "{tenths} tenths of a second on the paused clock");
+    }
+}
+
 #[tokio::test]
 async fn damage_is_found_in_bytes_that_were_read_from_the_cache_before() {
     let directory = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).expect("directory");
