@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use crate::admin::message::{LocalDrive, Repair, Status};
+use crate::admin::message::{LocalDrive, Status};
 use crate::cli::https::AdminClient;
 use crate::cli::{output, progress, scrub};
 
@@ -36,7 +36,7 @@ pub async fn run(client: &AdminClient, json: bool) -> Result<()> {
             ),
         ),
         ("damaged", format!("{} chunks", status.chunks.damaged_chunks)),
-        ("repair", repair(&status.repair, status.repair_is_held)),
+        ("repair", repair(&status)),
         ("scrub", scrub::sentence(&status.scrub)),
         ("sweep", format!("{} blobs freed, {} still in their grace period", status.sweep.freed, status.sweep.waiting)),
     ];
@@ -104,16 +104,18 @@ fn safety(status: &Status) -> String {
     text
 }
 
-fn repair(repair: &Repair, is_held: bool) -> String {
-    let left = match repair.blobs_left {
-        0 => "no data is missing".to_string(),
-        blobs => format!("{blobs} blobs, {} missing", output::bytes(repair.bytes_left)),
+fn repair(status: &Status) -> String {
+    let repair = &status.repair;
+    let left = match (repair.blobs_left, status.safety.volumes_moving) {
+        (0, 0) => "no data is missing".to_string(),
+        (0, volumes) => format!("{volumes} volumes are being copied"),
+        (blobs, _) => format!("{blobs} blobs, {} missing", output::bytes(repair.bytes_left)),
     };
     let mut text = format!("{left}; {} in the queue, {}/s", repair.queued, output::bytes(repair.bytes_per_second));
     if repair.unrepairable > 0 {
         text.push_str(&format!("; {} attempts found no intact copy: see the log", repair.unrepairable));
     }
-    if is_held {
+    if status.repair_is_held {
         text.push_str("; paused, because too many nodes seem to be down at once");
     }
     text

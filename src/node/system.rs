@@ -199,7 +199,7 @@ impl System for HostSystem {
             failures: self.failures(),
             data_dir: self.data_dir.display().to_string(),
             drive: Drive {
-                free_bytes: drives.iter().map(|drive| drive.drive.free_bytes).sum(),
+                free_bytes: free_bytes(&drives),
                 takes_objects: drives.iter().any(|drive| drive.drive.takes_objects),
                 takes_deletes: drives.iter().any(|drive| drive.drive.takes_deletes),
             },
@@ -339,12 +339,19 @@ fn sweep(clusters: &[ClusterStatus]) -> Sweep {
     all
 }
 
+/// Failed disks count only if no other one is left.
+fn free_bytes(drives: &[LocalDrive]) -> u64 {
+    let all_failed = drives.iter().all(|drive| drive.failure.is_some());
+    drives.iter().filter(|drive| all_failed || drive.failure.is_none()).map(|drive| drive.drive.free_bytes).sum()
+}
+
 fn local_drive(node: &LocalNode) -> LocalDrive {
     let health = node.cluster.engine().disk().health().status();
     let chunks = node.cluster.engine().chunk_store().status();
     let groups = node.cluster.status().groups;
-    let led = groups.iter().filter(|group| group.leader == Some(node.number())).count();
     let failure = node.failure();
+    // A failed disk does not learn of the new leaders.
+    let led = groups.iter().filter(|group| failure.is_none() && group.leader == Some(node.number())).count();
     LocalDrive {
         node: node.number().0,
         data_dir: node.data_dir.display().to_string(),

@@ -375,6 +375,32 @@ async fn a_drive_is_added_removed_and_added_again_under_load() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_status_of_a_rebuild_does_not_count_the_failed_disk() {
+    let directory = TempDir::new().unwrap();
+    let place = Place::new(&directory, &["a", "b", "c"]);
+    let mut command = place.command();
+    command.args(["--set", "storage.repair_bytes_per_second=1MiB"]);
+    let node = Node::run(command, &place.data_dirs[0]);
+    wait_for_spread(&node, &[(1, 16), (2, 16), (3, 16)]);
+    wait_until_safe(&node);
+    let client = patient(&Users::create(&node).await.client(&node, 0));
+    // The rebuild needs ten seconds or more for these.
+    let body = pattern(1 << 20, 1);
+    for number in 0..48 {
+        client.put_object().bucket(bucket(0)).key(number.to_string()).body(body.clone().into()).send().await.unwrap();
+    }
+    wait("the disk leads groups", || node.admin_json(&["status"])["drives"][2]["groups_led"].as_u64() > Some(0));
+
+    hide(&place.data_dirs[2]);
+    wait_for_failure(&node);
+    wait("the rebuild is shown", || node.admin_ok(&["status"]).contains("volumes are being copied"));
+    let status = node.admin_json(&["status"]);
+    let free = |of: &Value| of["drive"]["free_bytes"].as_u64().unwrap();
+    assert_eq!(free(&status), free(&status["drives"][0]) + free(&status["drives"][1]), "{status}");
+    assert_eq!(status["drives"][2]["groups_led"], 0, "{status}");
+}
+
 /// With three disks, each group has a replica on all of them, and larger objects are on two.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_third_drive_is_added_and_any_of_them_may_fail() {
