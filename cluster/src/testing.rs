@@ -1,5 +1,6 @@
 //! Test support: a storage engine in a directory of its own, and a cluster that uses it.
 
+use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -79,9 +80,19 @@ impl TestEngine {
         self.open_in(Environment::real()).await
     }
 
+    /// Waits until the engine before it is gone. Commits and blocking work are never cancelled, so they may hold its
+    /// database for seconds after the node has stopped. In a real process they end with it.
     pub async fn open_in(&self, environment: Environment) -> StorageEngine {
         let options = EngineOptions::new(self.directory.path().to_owned());
-        StorageEngine::open(options, environment).await.expect("the engine opens")
+        let deadline = Instant::now() + WAIT_MAX;
+        loop {
+            match StorageEngine::open(options.clone(), environment.clone()).await {
+                Err(error) if is_still_open(&error) && Instant::now() < deadline => {
+                    tokio::time::sleep(Duration::from_millis(5)).await;
+                }
+                opened => return opened.expect("the engine opens"),
+            }
+        }
     }
 
     pub fn path(&self) -> &Path {
@@ -99,6 +110,11 @@ impl TestEngine {
         }
         panic!("{} changed during each attempt to copy it", self.directory.path().display());
     }
+}
+
+/// Looks for the texts of RocksDB's lock and of the disk's.
+fn is_still_open(error: &onggi_storage_engine::error::Error) -> bool {
+    ["lock hold by current process", "another process uses"].iter().any(|text| error.to_string().contains(text))
 }
 
 pub async fn start(engine: &TestEngine) -> Cluster {
@@ -143,7 +159,9 @@ pub async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
 /// mix several moments.
 fn copy_directory(from: &Path, to: &Path) -> bool {
     std::fs::create_dir_all(to).expect("directory");
-    let listed = list(from);
+    let mut listed = list(from);
+    // What refers to other data is copied before it: the mark of the log, then `rocks`, then `extents`.
+    listed.sort_by_key(|(path, _)| (path.is_dir(), Reverse(path.clone())));
     let copied = listed.iter().all(|(path, _)| {
         let target = to.join(path.file_name().expect("name"));
         if path.is_dir() { copy_directory(path, &target) } else { std::fs::copy(path, &target).is_ok() }
