@@ -30,6 +30,8 @@ const LOADS: [Load; 3] = [
 const REBUILT: Load = Load { name: "16 MiB", bytes: 16 << 20, clients: 4 };
 /// Far below the most that a node can do, so that a delay is the rebuild's.
 const SMALL_PUTS_PER_SECOND: f64 = 500.0;
+/// These PUTs fill the write buffer of each disk more than once.
+const WARM_UP_SECONDS: f64 = 10.0;
 /// One run of PUTs stores at most this part of the free space. Each server has four such runs, and the disks that are
 /// left must have room for copies of all of them.
 const PART_OF_FREE_SPACE: u64 = 32;
@@ -68,7 +70,7 @@ pub struct DisksOptions {
     #[arg(long)]
     lose: bool,
     /// Store so much, lose the last disk, and measure its rebuild, for which MinIO gets an empty disk at once. Then
-    /// measure small writes beside another rebuild of Onggi, which must outlast them: try 6GiB with --seconds 5.
+    /// measure small writes before, during and after another rebuild of Onggi, which must outlast them: try 6GiB.
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     rebuild: Option<u64>,
 }
@@ -245,26 +247,31 @@ async fn rebuild(server: &Server, bytes: u64, results: &mut Results) -> anyhow::
     Ok(())
 }
 
+/// The runs before and after the rebuild show how much the latency differs without one.
 async fn writes_beside_rebuild(server: &Server, bytes: u64, seconds: f64, results: &mut Results) -> anyhow::Result<()> {
     let monitor = server.monitor.as_ref().context("this release does not report its copies")?;
     StoredObjects::put(&server.endpoint, REBUILT.puts(f64::from(u16::MAX), bytes)).await?;
     rebuilds::stored_bytes_at_rest(monitor).await?;
     rustix::fs::sync();
-    let small = async || {
+    let small = async |seconds: f64| {
         let puts = LoadOptions { rate: Some(SMALL_PUTS_PER_SECOND), ..LOADS[0].puts(seconds, u64::MAX) };
         anyhow::Ok(StoredObjects::put(&server.endpoint, puts).await?.1)
     };
-    results.add_runs("before a rebuild: PUT 4 KiB", &[small().await?]);
+    // A new database has nothing to flush or compact, which would make these PUTs faster than any later ones.
+    small(WARM_UP_SECONDS).await?;
+    results.add_runs("before a rebuild: PUT 4 KiB", &[small(seconds).await?]);
     server.lose_disk()?;
     probes::longest_gap(&server.endpoint, BUCKET, AFTERMATH).await?;
     monitor.wait_for_move().await?;
     // The last disk is the lost one.
     let stored = async || anyhow::Ok(monitor.stored_bytes().await?.iter().rev().skip(1).sum::<u64>());
     let (before, begun) = (stored().await?, Instant::now());
-    results.add_runs("during a rebuild: PUT 4 KiB", &[small().await?]);
+    results.add_runs("during a rebuild: PUT 4 KiB", &[small(seconds).await?]);
     let rebuilt_mib = stored().await?.saturating_sub(before) as f64 / f64::from(1 << 20);
     results.add("during a rebuild: its MiB per second", rebuilt_mib / begun.elapsed().as_secs_f64());
     ensure!(monitor.is_moving().await?, "the rebuild was too short for the small writes: store more");
+    rebuilds::wait_for_end(monitor).await?;
+    results.add_runs("after a rebuild: PUT 4 KiB", &[small(seconds).await?]);
     Ok(())
 }
 

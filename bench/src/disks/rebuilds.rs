@@ -50,6 +50,10 @@ async fn of_onggi(server: &Server, monitor: &Monitor) -> anyhow::Result<Rebuilt>
     }
 }
 
+pub async fn wait_for_end(monitor: &Monitor) -> anyhow::Result<()> {
+    time_until(Instant::now(), async || monitor.is_rebuilt().await).await.map(drop)
+}
+
 /// Disks that were slow during an upload fetch their shards afterwards, which must not count as part of a rebuild.
 pub async fn stored_bytes_at_rest(monitor: &Monitor) -> anyhow::Result<Vec<u64>> {
     let (begun, mut stored) = (Instant::now(), monitor.stored_bytes().await?);
