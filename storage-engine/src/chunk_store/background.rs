@@ -91,8 +91,8 @@ impl Background {
         while !stop.is_cancelled() {
             if !scrubber.position().running {
                 let asked = timeout(SCRUB_TICK, self.wake.scrub.notified());
-                let asked = matches!(stop.run_until_cancelled(asked).await, Some(Ok(())));
-                if !asked && !self.scrub_is_due(&scrubber) {
+                let Some(asked) = stop.run_until_cancelled(asked).await else { return };
+                if asked.is_err() && !self.scrub_is_due(&scrubber) {
                     continue;
                 }
                 self.wake.was_read_by_repair.store(false, Ordering::Relaxed);

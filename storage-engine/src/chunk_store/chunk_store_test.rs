@@ -158,6 +158,20 @@ async fn the_background_gives_room_back_and_stops_when_told() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stop_begins_no_scrub_that_is_due() {
+    let directory = tempfile::tempdir().expect("directory");
+    let (store, _) = open(directory.path(), rocks(directory.path()));
+    for (seconds, is_begun) in [(1, false), (61, true)] {
+        let stop = CancellationToken::new();
+        let background = tokio::spawn(store.background().run(stop.clone()));
+        tokio::time::sleep(Duration::from_secs(seconds)).await;
+        stop.cancel();
+        background.await.expect("ends");
+        assert_eq!(store.status().scrub.started_ms > 0, is_begun, "after {seconds} s");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_scrub_gives_way_to_repairs_and_still_ends() {
     let directory = tempfile::tempdir().expect("directory");
     let (store, _) = open(directory.path(), rocks(directory.path()));
