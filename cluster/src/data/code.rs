@@ -10,7 +10,7 @@ use onggi_storage_engine::env::{BUFFER_BYTES, Buffer};
 
 /// The low byte of the polynomial.
 const POLYNOMIAL: u8 = 0x1D;
-/// So much of both parity shards fits the vector registers of any processor.
+/// So much of both parity shards fits the vector registers of any processor. It is a cache line, too.
 const REGISTERS_BYTES: usize = 64;
 
 /// The code of new large bodies, as the operator sets it.
@@ -118,32 +118,47 @@ fn sums<const HAS_WEIGHTED: bool>(shards: &[&[u8]], sum: &mut [u8], weighted: &m
         // SAFETY: the processor has AVX2, which is the only requirement of the function.
         return unsafe { sums_avx2::<HAS_WEIGHTED>(shards, sum, weighted) };
     }
-    sums_with::<HAS_WEIGHTED>(shards, sum, weighted, |_| {});
+    sums_with::<HAS_WEIGHTED>(shards, sum, weighted, |_| {}, |columns, to| to.copy_from_slice(columns));
 }
 
-/// The loop mostly waits for memory, since the processor's own prefetching ends at each page.
+/// The loop mostly waits for memory. So it prefetches, since the processor stops doing that at each page, and it stores
+/// past the caches: to fetch the old contents of a buffer that another core has read takes longer than all the rest.
 #[cfg(target_arch = "x86_64")]
 #[target_feature(enable = "avx2")]
+#[expect(unsafe_code, reason = "the standard library has no safe non-temporal store")]
 fn sums_avx2<const HAS_WEIGHTED: bool>(shards: &[&[u8]], sum: &mut [u8], weighted: &mut [u8]) {
-    use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
+    use std::arch::x86_64::{__m256i, _MM_HINT_T0, _mm_prefetch, _mm_sfence, _mm256_loadu_si256, _mm256_stream_si256};
     const AHEAD_BYTES: usize = 768;
     let prefetch = |at: &[u8]| _mm_prefetch::<_MM_HINT_T0>(at.as_ptr().wrapping_add(AHEAD_BYTES).cast());
-    sums_with::<HAS_WEIGHTED>(shards, sum, weighted, prefetch);
+    let store = |columns: &[u8; REGISTERS_BYTES], to: &mut [u8]| {
+        for (from, to) in columns.as_chunks::<32>().0.iter().zip(to.as_chunks_mut::<32>().0) {
+            let to = to.as_mut_ptr().cast::<__m256i>();
+            assert!(to.is_aligned(), "both parity shards begin at a page");
+            // SAFETY: the load and the store each cover one array of 32 bytes, and the store is aligned. Nothing touches
+            // these bytes again before the fence.
+            unsafe { _mm256_stream_si256(to, _mm256_loadu_si256(from.as_ptr().cast())) };
+        }
+    };
+    sums_with::<HAS_WEIGHTED>(shards, sum, weighted, prefetch, store);
+    _mm_sfence();
 }
 
+/// Writes each byte once. `store` gets whole cache lines.
 #[inline(always)]
 fn sums_with<const HAS_WEIGHTED: bool>(
     shards: &[&[u8]],
     sum: &mut [u8],
     weighted: &mut [u8],
     prefetch: impl Fn(&[u8]),
+    store: impl Fn(&[u8; REGISTERS_BYTES], &mut [u8]),
 ) {
-    let whole = sum.len() / REGISTERS_BYTES * REGISTERS_BYTES;
-    for at in (0..whole).step_by(REGISTERS_BYTES) {
-        sums_at::<REGISTERS_BYTES, HAS_WEIGHTED>(shards, at, sum, weighted, &prefetch);
+    let start = sum.as_ptr().align_offset(REGISTERS_BYTES).min(sum.len());
+    let end = sum.len() - (sum.len() - start) % REGISTERS_BYTES;
+    for at in (0..start).chain(end..sum.len()) {
+        sums_at::<1, HAS_WEIGHTED>(shards, at, sum, weighted, |_| {}, |column, to| to.copy_from_slice(column));
     }
-    for at in whole..sum.len() {
-        sums_at::<1, HAS_WEIGHTED>(shards, at, sum, weighted, |_| {});
+    for at in (start..end).step_by(REGISTERS_BYTES) {
+        sums_at::<REGISTERS_BYTES, HAS_WEIGHTED>(shards, at, sum, weighted, &prefetch, &store);
     }
 }
 
@@ -154,6 +169,7 @@ fn sums_at<const BYTES: usize, const HAS_WEIGHTED: bool>(
     sum: &mut [u8],
     weighted: &mut [u8],
     prefetch: impl Fn(&[u8]),
+    store: impl Fn(&[u8; BYTES], &mut [u8]),
 ) {
     let (mut first, mut second) = ([0; BYTES], [0; BYTES]);
     for shard in shards {
@@ -165,11 +181,9 @@ fn sums_at<const BYTES: usize, const HAS_WEIGHTED: bool>(
             add(&mut second, columns);
         }
     }
-    prefetch(&sum[at..]);
-    sum[at..at + BYTES].copy_from_slice(&first);
+    store(&first, &mut sum[at..at + BYTES]);
     if HAS_WEIGHTED {
-        prefetch(&weighted[at..]);
-        weighted[at..at + BYTES].copy_from_slice(&second);
+        store(&second, &mut weighted[at..at + BYTES]);
     }
 }
 
@@ -314,6 +328,23 @@ mod tests {
         for (wanted, shard) in &shards[..2] {
             assert_eq!(restore(&shards[2..], 3, *wanted).as_deref(), Some(&shard[..]));
         }
+    }
+
+    /// The second sums are those of processors without AVX2.
+    #[test]
+    fn parity_is_the_same_wherever_a_piece_ends_and_on_every_processor() {
+        const SIZE: usize = 5 * REGISTERS_BYTES + 7;
+        let payload: Bytes = (0..2 * SIZE).map(|at| (at * at / 7) as u8).collect();
+        let (first, last) = payload.split_at(SIZE);
+        let weigh = |factor| first.iter().zip(last).map(|(first, last)| first ^ multiply(factor, *last)).collect();
+        let expected: [Vec<u8>; 2] = [1, 2].map(weigh);
+        for cut in 1..SIZE {
+            let shards = encode(&[payload.slice(..cut), payload.slice(cut..)], 2, 2);
+            assert_eq!([shards[2].concat(), shards[3].concat()], expected, "with a piece of {cut} bytes");
+        }
+        let [mut sum, mut weighted] = [vec![0; SIZE], vec![0; SIZE]];
+        sums_with::<true>(&[last, first], &mut sum, &mut weighted, |_| {}, |columns, to| to.copy_from_slice(columns));
+        assert_eq!([sum, weighted], expected);
     }
 
     #[test]
