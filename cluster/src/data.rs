@@ -11,6 +11,7 @@ pub(crate) mod encryption;
 mod group_state;
 mod hedging;
 mod inbound;
+mod intakes;
 mod names;
 mod node;
 mod open_blobs;

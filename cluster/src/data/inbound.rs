@@ -14,6 +14,7 @@ use tokio::sync::Semaphore;
 
 use super::chunk_message as message;
 use super::counters::Counters;
+use crate::data::intakes::Intakes;
 use crate::data::open_blobs::ReceivedBlobs;
 use crate::data::repair::RepairQueue;
 use crate::error::{Error, ErrorKind, Result};
@@ -36,6 +37,7 @@ struct InboundParts {
     metadata: MetadataStore,
     received: ReceivedBlobs,
     repairs: RepairQueue,
+    intakes: Intakes,
     counters: Arc<Counters>,
     appends: Semaphore,
     reads: Semaphore,
@@ -47,10 +49,13 @@ impl Inbound {
         metadata: MetadataStore,
         received: ReceivedBlobs,
         repairs: RepairQueue,
+        intakes: Intakes,
         counters: Arc<Counters>,
     ) -> Self {
         let (appends, reads) = (Semaphore::new(APPENDS_MAX), Semaphore::new(READS_MAX));
-        Self { inner: Arc::new(InboundParts { chunks, metadata, received, repairs, counters, appends, reads }) }
+        Self {
+            inner: Arc::new(InboundParts { chunks, metadata, received, repairs, intakes, counters, appends, reads }),
+        }
     }
 
     pub fn handlers(&self, handlers: Handlers) -> Handlers {
@@ -59,6 +64,7 @@ impl Inbound {
                 Method::CHUNK_APPEND,
                 self.serve_in_pieces(|inner, way, request| Box::pin(inner.append(way, request))),
             )
+            .with(Method::DISK_INTAKE, self.inner.intakes.handler())
             .with(Method::CHUNK_SYNC, self.serve(|inner, request| Box::pin(inner.sync(request))))
             .with(Method::CHUNK_READ, self.serve_in_pieces(|inner, way, request| Box::pin(inner.read(way, request))))
             .with(Method::INLINE_READ, self.serve(|inner, request| Box::pin(inner.read_inline(request))))
@@ -94,6 +100,7 @@ impl InboundParts {
         }
         let appended = self.chunks.append(chunk, payload).await?;
         self.received.appended(appended);
+        self.intakes.note_received(bytes);
         // This is repeated because the disk may have been slow.
         self.received.touch(chunk.blob())?;
         self.counters.count_received_chunk(bytes as u64);

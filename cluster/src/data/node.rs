@@ -15,6 +15,7 @@ use super::blob_changes::BlobQueues;
 use super::counters::{Counters, ReplicationStatus};
 use super::group_state::GroupStates;
 use super::inbound::Inbound;
+use super::intakes::Intakes;
 use super::open_blobs::OpenBlobs;
 use super::passes::{Passes, PassesParts};
 use super::remote_chunks::RemoteChunks;
@@ -85,6 +86,7 @@ impl DataNode {
         let names = BlobNames::new(node, peers.clone(), replicas.clone(), states.clone());
         let sizes = VolumeSizes::new(node, peers.clone(), chunks.clone(), replicas.clone(), repair_interval);
         let rooms = Rooms::new(node, disk, chunks.clone(), peers.clone(), replicas.clone());
+        let intakes = Intakes::new(node, peers.clone());
 
         let destination = Destination::new(DestinationParts {
             node,
@@ -92,6 +94,7 @@ impl DataNode {
             remote: remote.clone(),
             replicas: replicas.clone(),
             rooms: rooms.clone(),
+            intakes: intakes.clone(),
             random: environment.random.clone(),
             repairs: queues.repairs.clone(),
             counters: counters.clone(),
@@ -107,7 +110,8 @@ impl DataNode {
         });
         let client = DataClient::new(environment, open.clone(), destination, reads, data);
         let repairs = queues.repairs.clone();
-        let inbound = Inbound::new(chunks.clone(), metadata.clone(), received.clone(), repairs, counters.clone());
+        let inbound =
+            Inbound::new(chunks.clone(), metadata.clone(), received.clone(), repairs, intakes, counters.clone());
         let repairer = Repairer::new(RepairerParts {
             chunks: chunks.clone(),
             metadata: metadata.clone(),

@@ -3,7 +3,6 @@
 //! Does not own: which replicas exist, and which of them the writer waits for (`replicated_blob`).
 //! Invariant: the content that `finish` returns is durable, or contains the bytes itself.
 
-mod intakes;
 mod quorum;
 mod replicated_blob;
 
@@ -21,13 +20,13 @@ use crate::data::DataOptions;
 use crate::data::blob_changes::BlobLayout;
 use crate::data::counters::Counters;
 use crate::data::encryption::{DataKey, Sealer, stored_bytes};
+use crate::data::intakes::Intakes;
 use crate::data::open_blobs::OpenBlob;
 use crate::data::remote_chunks::RemoteChunks;
 use crate::data::repair::RepairQueue;
 use crate::data::replica_map::{Holder, ReplicaMapWatch, ReplicaSet};
 use crate::data::rooms::{Room, Rooms};
 use crate::data::volume_choice;
-use crate::data::writer::intakes::Intakes;
 use crate::data::writer::replicated_blob::{Replica, ReplicatedBlob};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, ChunkId, NodeId, OwnerKey};
@@ -258,6 +257,7 @@ pub struct DestinationParts {
     pub remote: RemoteChunks,
     pub replicas: ReplicaMapWatch,
     pub rooms: Rooms,
+    pub intakes: Intakes,
     pub random: Arc<dyn Random>,
     pub repairs: RepairQueue,
     pub counters: Arc<Counters>,
@@ -280,9 +280,8 @@ pub struct Destination {
 
 impl Destination {
     pub fn new(parts: DestinationParts) -> Self {
-        let DestinationParts { node, chunks, remote, replicas, rooms, random, repairs, counters } = parts;
+        let DestinationParts { node, chunks, remote, replicas, rooms, intakes, random, repairs, counters } = parts;
         let (background, blobs) = (Arc::new(Semaphore::new(BACKGROUND_BODIES_MAX)), AtomicU64::new(random.next_u64()));
-        let intakes = Intakes::default();
         Self { node, chunks, remote, replicas, rooms, random, blobs, repairs, counters, background, intakes }
     }
 

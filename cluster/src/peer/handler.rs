@@ -173,6 +173,7 @@ methods! {
     VOLUME_SIZES = 69 Control,
     HOST_REPORT = 70 Bulk,
     HOST_STATE = 71 Control,
+    DISK_INTAKE = 72 Control,
 }
 
 impl fmt::Debug for Method {

@@ -37,6 +37,9 @@ const PATIENCE_MIN: Duration = Duration::from_millis(100);
 /// Maximum time of one wait.
 const STALL_MAX: Duration = Duration::from_secs(1);
 
+/// Maximum time of one wait for a busy disk. Eight nodes can queue half a GiB at it, which a hard disk writes in this time.
+const BUSY_STALL_MAX: Duration = Duration::from_secs(5);
+
 /// Time that replicas beyond the majority get after the reply.
 const BACKGROUND_LIMIT: Duration = Duration::from_secs(2);
 
@@ -183,9 +186,8 @@ impl ReplicatedBlob {
     /// Waits if one of these replicas gets a shard and is only busy, and returns whether it did. This takes no patience:
     /// the repair would write as much to that disk, and read several times as much from the others.
     async fn wait_for_busy(&mut self, laggards: &[usize], stalled: &mut Duration) -> bool {
-        let with_shards = laggards.iter().map(|replica| self.parts[*replica].member).filter(|to| to.shard.is_some());
-        let busy_for = with_shards.map(|to| self.destination.intakes.busy_for(to.node)).max().unwrap_or_default();
-        let limit = busy_for.min(STALL_MAX.saturating_sub(*stalled));
+        let busy_for = self.with_shards(laggards).map(|node| self.destination.intakes.busy_for(node)).max();
+        let limit = busy_for.unwrap_or_default().min(BUSY_STALL_MAX.saturating_sub(*stalled));
         if limit.is_zero() {
             return false;
         }
@@ -193,6 +195,10 @@ impl ReplicatedBlob {
         self.wait(limit.min(LOOK_EVERY)).await;
         *stalled += since.elapsed();
         true
+    }
+
+    fn with_shards(&self, replicas: &[usize]) -> impl Iterator<Item = NodeId> {
+        replicas.iter().map(|replica| self.parts[*replica].member).filter(|to| to.shard.is_some()).map(|to| to.node)
     }
 
     /// Returns how long it waited.
@@ -247,6 +253,8 @@ impl ReplicatedBlob {
 
     /// Waits until a step has ended, or for `limit`.
     async fn wait(&mut self, limit: Duration) {
+        // The answers arrive while the majority is waited for, so they are there when it is known who is behind.
+        self.with_shards(&self.behind_by(1)).for_each(|node| self.destination.intakes.refresh(node));
         match tokio::time::timeout(limit, self.steps.join_next()).await {
             Ok(Some(ended)) => self.take_in(ended),
             Ok(None) => tokio::time::sleep(limit).await,

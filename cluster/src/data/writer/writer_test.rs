@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::data::blob_changes::BlobLayout;
 use crate::data::chunk_message;
+use crate::data::intakes::Intakes;
 use crate::data::test_nodes::{CHUNK_BYTES, GRACE, OWNER, TestNodes, body, layout_of};
 use crate::error::{ErrorKind, Result};
 use crate::id::{BlobId, NodeId, VolumeId};
@@ -139,6 +140,12 @@ async fn a_majority_that_is_lost_on_the_way_names_nothing() {
 /// Delays each call for a body on that node.
 fn slow_down(nodes: &TestNodes, id: u64, delay: Duration) {
     let prompt = nodes.node(id).data.handlers(Handlers::new());
+    let intake = move |from: Caller, request: Bytes| prompt.handle(from, Method::DISK_INTAKE, request);
+    nodes.network.serve(NodeId(id), delayed(nodes, id, delay).with(Method::DISK_INTAKE, intake));
+}
+
+fn delayed(nodes: &TestNodes, id: u64, delay: Duration) -> Handlers {
+    let prompt = nodes.node(id).data.handlers(Handlers::new());
     let slow = |handlers: Handlers, method: Method| {
         let prompt = prompt.clone();
         handlers.with(method, move |from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
@@ -149,8 +156,7 @@ fn slow_down(nodes: &TestNodes, id: u64, delay: Duration) {
             })
         })
     };
-    let handlers = [Method::CHUNK_APPEND, Method::CHUNK_SYNC].into_iter().fold(Handlers::new(), slow);
-    nodes.network.serve(NodeId(id), handlers);
+    [Method::CHUNK_APPEND, Method::CHUNK_SYNC].into_iter().fold(Handlers::new(), slow)
 }
 
 #[tokio::test(start_paused = true)]
@@ -174,6 +180,39 @@ async fn a_busy_disk_keeps_its_shards_and_a_slow_one_does_not() {
         let body = body(24 * CHUNK_BYTES as usize, 1);
         try_join_all((0..clients).map(|_| nodes.node(1).put(&body))).await.expect("are stored");
         assert_eq!(nodes.node(1).data.replication_status().dropped_replicas, dropped, "with {clients} clients");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_disk_that_is_busy_with_the_bodies_of_several_nodes_keeps_its_shards() {
+    let nodes = TestNodes::start(4, 3).await;
+    nodes.set_shards(2, &[1, 2, 3, 4], &[1, 2, 3, 4]);
+    slow_down(&nodes, 4, Duration::from_millis(20));
+    // The disk stores 9 MiB/s for each of three nodes.
+    let body = body(48 * CHUNK_BYTES as usize, 1);
+    try_join_all((0..9).map(|client| nodes.node(1 + client % 3).put(&body))).await.expect("are stored");
+    assert_eq!([1, 2, 3].map(|id| nodes.node(id).data.replication_status().dropped_replicas), [0; 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_queue_at_a_busy_disk_is_waited_for_but_not_for_ever() {
+    for (queue_ms, expected_ms) in [(4000, 4000..4200), (9000, 5000..5200)] {
+        let nodes = TestNodes::start(4, 3).await;
+        nodes.set_shards(2, &[1, 2, 3, 4], &[1, 2, 3, 4]);
+        // Other nodes keep the disk busy.
+        let intakes = Intakes::new(NodeId(4), nodes.network.peers(NodeId(4)));
+        let handlers = delayed(&nodes, 4, Duration::from_millis(queue_ms)).with(Method::DISK_INTAKE, intakes.handler());
+        nodes.network.serve(NodeId(4), handlers);
+        tokio::spawn(async move {
+            loop {
+                intakes.note_received(16 << 20);
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        });
+        let begun = tokio::time::Instant::now();
+        nodes.node(1).put(&body(CHUNK_BYTES as usize, 1)).await.expect("is stored");
+        let took = begun.elapsed();
+        assert!(expected_ms.contains(&took.as_millis()), "{took:?} with a queue of {queue_ms} ms");
     }
 }
 

@@ -1,0 +1,174 @@
+//! How fast each disk takes the chunks of all bodies, which tells a busy disk from a slow one. The time of one append does
+//! not: when disks limit the uploads, the whole queue is at the one with the most work.
+//! Owns: counting what this node stores on each disk, and asking a disk what all nodes store there (`DISK_INTAKE`).
+//! Does not own: how long a body waits for either (`writer::replicated_blob`).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::{BoxFuture, ready};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::error::Result;
+use crate::id::NodeId;
+use crate::metadata::field::{Field, Record};
+use crate::peer::{Caller, Handler, Method, Payload, Peers};
+
+/// A sound hard disk takes more, even while it seeks.
+const BUSY_BYTES_PER_SECOND: f64 = (16 << 20) as f64;
+
+/// A disk that stops is not busy after this time, however much it took before.
+const BUSY_FOR_MAX: Duration = Duration::from_secs(1);
+
+/// A disk is asked when it counts as busy for less than this, and the answer may take as long.
+const ASK_AHEAD: Duration = Duration::from_millis(250);
+
+/// A disk that has just become busy must be known as such before the patience of a body ends.
+const ASK_PAUSE: Duration = Duration::from_millis(20);
+
+#[derive(Debug, PartialEq, Field, Record)]
+#[record("intake of a disk")]
+struct Answer {
+    busy_for_ms: u64,
+}
+
+/// Cheap to clone; all clones share their state.
+#[derive(Clone)]
+pub struct Intakes {
+    node: NodeId,
+    peers: Peers,
+    disks: Arc<Mutex<BTreeMap<NodeId, Intake>>>,
+}
+
+#[derive(Default)]
+struct Intake {
+    busy_until: Option<Instant>,
+    asked_at: Option<Instant>,
+}
+
+impl Intakes {
+    pub fn new(node: NodeId, peers: Peers) -> Self {
+        Self { node, peers, disks: Arc::default() }
+    }
+
+    /// Notes bytes that this node has stored on a disk.
+    pub fn note_stored(&self, node: NodeId, bytes: usize) {
+        self.change(node, |busy_for| busy_for + Duration::from_secs_f64(bytes as f64 / BUSY_BYTES_PER_SECOND));
+    }
+
+    /// Notes bytes that another node has stored on this disk.
+    pub fn note_received(&self, bytes: usize) {
+        self.note_stored(self.node, bytes);
+    }
+
+    /// Returns how much longer the disk counts as busy if it stores nothing more.
+    pub fn busy_for(&self, node: NodeId) -> Duration {
+        self.disks.lock().get(&node).map_or(Duration::ZERO, |disk| disk.busy_for(Instant::now()))
+    }
+
+    /// Asks the disk in the background, if that is due. Without an answer, as from an older release, only the bytes of this
+    /// node count.
+    pub fn refresh(&self, node: NodeId) {
+        if node == self.node || !self.disks.lock().entry(node).or_default().begin_asking(Instant::now()) {
+            return;
+        }
+        let (intakes, call) = (self.clone(), self.peers.call(node, Method::DISK_INTAKE, Payload::new(), ASK_AHEAD));
+        tokio::spawn(async move {
+            if let Some(answer) = call.await.ok().and_then(|bytes| Answer::from_bytes(&bytes).ok()) {
+                intakes.change(node, |busy_for| busy_for.max(Duration::from_millis(answer.busy_for_ms)));
+            }
+        });
+    }
+
+    pub fn handler(&self) -> impl Handler {
+        let intakes = self.clone();
+        move |_from: Caller, _request: Bytes| -> BoxFuture<'static, Result<Payload>> {
+            let answer = Answer { busy_for_ms: intakes.busy_for(intakes.node).as_millis() as u64 };
+            Box::pin(ready(Ok(vec![answer.to_bytes()])))
+        }
+    }
+
+    fn change(&self, node: NodeId, busy_for: impl FnOnce(Duration) -> Duration) {
+        let (now, mut disks) = (Instant::now(), self.disks.lock());
+        let disk = disks.entry(node).or_default();
+        disk.busy_until = Some(now + busy_for(disk.busy_for(now)).min(BUSY_FOR_MAX));
+    }
+}
+
+impl Intake {
+    fn busy_for(&self, now: Instant) -> Duration {
+        self.busy_until.map_or(Duration::ZERO, |until| until.saturating_duration_since(now))
+    }
+
+    /// Returns `false` if the disk was asked lately, or is known to be busy for a while.
+    fn begin_asking(&mut self, now: Instant) -> bool {
+        let is_due = self.busy_for(now) < ASK_AHEAD && self.asked_at.is_none_or(|at| now >= at + ASK_PAUSE);
+        if is_due {
+            self.asked_at = Some(now);
+        }
+        is_due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::peer::Handlers;
+    use crate::peer::memory::{Network, NetworkOptions};
+
+    const WRITER: NodeId = NodeId(1);
+    const DISK: NodeId = NodeId(2);
+
+    fn start(network: &Network, node: NodeId) -> Intakes {
+        let intakes = Intakes::new(node, network.peers(node));
+        network.serve(node, Handlers::new().with(Method::DISK_INTAKE, intakes.handler()));
+        intakes
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stored_bytes_count_for_a_limited_time() {
+        let intakes = start(&Network::new(NetworkOptions::default()), WRITER);
+        let ms_after = |mib: usize| {
+            intakes.note_stored(DISK, mib << 20);
+            intakes.busy_for(DISK).as_millis()
+        };
+        assert_eq!([2, 2, 1000].map(ms_after), [125, 250, 1000]);
+        assert_eq!(intakes.busy_for(NodeId(3)), Duration::ZERO);
+        tokio::time::sleep(60 * BUSY_FOR_MAX).await;
+        assert_eq!(ms_after(2), 125, "a pause is no debt");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_disk_that_others_keep_busy_is_seldom_asked_and_an_idle_one_at_a_limited_rate() {
+        for (bytes, calls) in [(16 << 20, 2), (0, 50)] {
+            let network = Network::new(NetworkOptions::default());
+            let [writer, disk] = [WRITER, DISK].map(|node| start(&network, node));
+            for _ in 0..100 {
+                disk.note_received(bytes);
+                writer.refresh(DISK);
+                tokio::time::sleep(Duration::from_millis(10)).await;
+                assert_eq!(writer.busy_for(DISK).is_zero(), bytes == 0);
+            }
+            assert_eq!(network.calls()[&(WRITER, DISK, Method::DISK_INTAKE.0)].0, calls);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn without_an_answer_the_own_bytes_count() {
+        let network = Network::new(NetworkOptions::default());
+        let writer = start(&network, WRITER);
+        network.serve(DISK, Handlers::new());
+        writer.note_stored(DISK, 2 << 20);
+        writer.refresh(DISK);
+        tokio::time::sleep(Duration::from_millis(25)).await;
+        assert_eq!(writer.busy_for(DISK).as_millis(), 100);
+    }
+
+    #[test]
+    fn bytes_of_version_1() {
+        assert_eq!(Answer { busy_for_ms: 300 }.to_bytes().as_ref(), [1, 0xAC, 2]);
+    }
+}
