@@ -108,6 +108,11 @@ impl Config {
         if problems.is_empty() { Ok(config) } else { Err(ConfigError { problems }) }
     }
 
+    /// Returns the directories of all disks, as they were given.
+    pub fn data_dirs(&self) -> Vec<PathBuf> {
+        std::iter::once(&self.node.data_dir).chain(&self.storage.more_data_dirs).cloned().collect()
+    }
+
     /// Returns the keys of all sections, in the order of the reference page.
     pub fn keys() -> Vec<Key> {
         Self::default().settings()

@@ -119,10 +119,13 @@ impl Node {
         let web = bind("web", config.web.listen, config.web.proxy_protocol, &config).await?;
         let peer_port = PeerPort::bind(config.cluster.peer_listen).await?;
         let bound = Bound { peer: peer_port.address()?, web: web.address()?, s3: s3.address()? };
-        let given: Vec<PathBuf> =
-            std::iter::once(&config.node.data_dir).chain(&config.storage.more_data_dirs).cloned().collect();
-        let directories = directories::classify(&given, replaced)?;
-        let certificates = Certificates::load(certificate_source(&config, &directories)?)?;
+        let directories = directories::classify(&config.data_dirs(), replaced)?;
+        let source = certificate_source(&config, &directories)?;
+        let authority = match &source {
+            CertificateSource::LocalAuthority { authority, .. } => Some(authority.files.clone()),
+            CertificateSource::Files { .. } => None,
+        };
+        let certificates = Certificates::load(source)?;
 
         let (nodes, roster, this_host) = (LocalNodes::default(), Roster::default(), ThisHost::default());
         let system = Arc::new(HostSystem::new(roster.clone(), config.node.data_dir.clone(), certificates.clone()));
@@ -149,7 +152,8 @@ impl Node {
         early.web.spawn("web listener", |stop| web.run(front, stop));
 
         let (memory, drive, key) = (SharedMemory::new(&config), options::drive(&config), OnceLock::new());
-        let parts = HostParts { config, bound, nodes, this_host, memory, drive, system, metrics, roster, key };
+        let parts =
+            HostParts { config, bound, nodes, this_host, memory, drive, system, metrics, roster, authority, key };
         match Self::start_host(parts, directories, join_token, s3).await {
             Ok(started) => Ok(started.with(early)),
             Err(error) => {
@@ -330,7 +334,7 @@ fn welcome(config: &Config, home: &Path, bound: Bound, root_key: RootKey) -> Wel
     }
 }
 
-/// Returns the operator's certificate, or else one of the local authority in the first data directory.
+/// Returns the operator's certificate, or else one of the local authority.
 fn certificate_source(config: &Config, directories: &Directories) -> Result<CertificateSource> {
     if let (Some(certificate), Some(private_key)) = (&config.tls.certificate, &config.tls.private_key) {
         return Ok(CertificateSource::Files { certificate: certificate.clone(), private_key: private_key.clone() });
@@ -347,11 +351,7 @@ fn certificate_source(config: &Config, directories: &Directories) -> Result<Cert
     names.sort();
     names.dedup();
     let homes = if directories.members.is_empty() { &directories.new } else { &directories.members };
-    let mut opened = homes.iter().map(|home| LocalAuthority::open_or_create(home));
-    let first = opened.next().context("no disk is in use")?;
-    // Use the next authority if one cannot be read.
-    let authority = first.or_else(|error| opened.find_map(Result::ok).ok_or(error))?;
-    Ok(CertificateSource::LocalAuthority { authority: Box::new(authority), names })
+    Ok(CertificateSource::LocalAuthority { authority: Box::new(LocalAuthority::open_or_create(homes)?), names })
 }
 
 fn host_name() -> Option<String> {

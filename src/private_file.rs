@@ -23,6 +23,14 @@ pub fn replace(path: &Path, text: &str) -> io::Result<()> {
     sync_directory_of(path)
 }
 
+/// Removes a file for good, if it exists.
+pub fn remove(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.and_then(|()| sync_directory_of(path)),
+    }
+}
+
 fn create_with_mode(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     let staging = write_staging(path, text, mode)?;
     // A link fails if the file exists, whereas a rename would replace a secret that is in use.

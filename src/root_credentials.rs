@@ -33,6 +33,14 @@ pub fn create(data_dir: &Path) -> Result<KeyPair> {
     Ok(credentials)
 }
 
+/// Gives a disk without credentials those of the first of `data_dirs` that has some.
+pub fn copy_if_missing(data_dirs: &[PathBuf], to: &Path) -> Result<()> {
+    let to = path(to);
+    let found = data_dirs.iter().find_map(|data_dir| read(&path(data_dir)).ok()?);
+    let Some(credentials) = found.filter(|_| !to.exists()) else { return Ok(()) };
+    private_file::create(&to, &text(&credentials)).with_context(|| format!("cannot write {}", to.display()))
+}
+
 /// Stores new credentials for root, which the next start applies. Returns the path of the file.
 pub fn recover(data_dir: &Path, credentials: &KeyPair) -> Result<PathBuf> {
     let path = recovery_path(data_dir);
@@ -45,11 +53,13 @@ pub fn to_recover(data_dir: &Path) -> Result<Option<KeyPair>> {
     read(&recovery_path(data_dir))
 }
 
-/// Keeps the credentials that `recover` stored in `left_in`, once they belong to root, where those of a first start
-/// are.
-pub fn recovered(data_dir: &Path, left_in: &Path, credentials: &KeyPair) -> Result<()> {
-    let (path, recovery) = (path(data_dir), recovery_path(left_in));
-    private_file::replace(&path, &text(credentials)).with_context(|| format!("cannot write {}", path.display()))?;
+/// Keeps the credentials that `recover` stored in `left_in`, once they belong to root, in place of the old ones on each
+/// disk.
+pub fn recovered(data_dirs: &[PathBuf], left_in: &Path, credentials: &KeyPair) -> Result<()> {
+    for path in data_dirs.iter().map(|data_dir| path(data_dir)) {
+        private_file::replace(&path, &text(credentials)).with_context(|| format!("cannot write {}", path.display()))?;
+    }
+    let recovery = recovery_path(left_in);
     std::fs::remove_file(&recovery).with_context(|| format!("cannot remove {}", recovery.display()))
 }
 
@@ -107,9 +117,13 @@ mod tests {
         recover(directory.path(), &new).unwrap();
         assert_eq!(read(&path(directory.path())).unwrap().unwrap().access_key, lost.access_key);
         let left = to_recover(directory.path()).unwrap().unwrap();
-        recovered(directory.path(), directory.path(), &left).unwrap();
+        let other = tempfile::tempdir().unwrap();
+        let disks = [other.path().to_owned(), directory.path().to_owned()];
+        copy_if_missing(&disks, other.path()).unwrap();
+        assert_eq!(read(&path(other.path())).unwrap().unwrap().secret, lost.secret);
+        recovered(&disks, directory.path(), &left).unwrap();
         assert!(to_recover(directory.path()).unwrap().is_none());
-        assert_eq!(read(&path(directory.path())).unwrap().unwrap().secret, new.secret);
+        assert!(disks.iter().all(|disk| read(&path(disk)).unwrap().unwrap().secret == new.secret));
     }
 
     #[test]

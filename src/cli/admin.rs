@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use crate::cli::https::AdminClient;
+use crate::cli::https::{AdminClient, working_data_dir};
 use crate::cli::{
     backup, bucket, cluster, encryption_key, group, import, key, node, notification_target, output, region, scrub,
     status, token, trace, user,
@@ -86,7 +86,8 @@ enum Noun {
 }
 
 pub async fn run(arguments: AdminArguments) -> anyhow::Result<()> {
-    let AdminArguments { connection, noun } = arguments;
+    let AdminArguments { mut connection, noun } = arguments;
+    connection.data_dir = working_data_dir(connection.data_dir);
     if matches!(noun, Noun::Ca) {
         return print_ca(&connection);
     }

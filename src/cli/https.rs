@@ -1,6 +1,7 @@
 //! HTTPS client of the command line.
 //! Owns: which certificate authorities are trusted, and how errors of the connection and of the server are reported.
 
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -21,6 +22,7 @@ use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
+use rustix::io::Errno;
 use rustls::CertificateError;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -28,6 +30,7 @@ use serde_json::Value;
 
 use crate::admin::{PATH_PREFIX, SIGNING_SERVICE};
 use crate::cli::admin::ConnectionArguments;
+use crate::config::{Config, Inputs};
 use crate::gateway::tls::authority_path;
 use crate::outside::client_tls;
 use crate::root_credentials;
@@ -72,6 +75,28 @@ pub fn client<B: Body<Data: Send> + Send>(
     Ok(Client::builder(TokioExecutor::new()).build(https))
 }
 
+/// Returns `given`, or another disk of its machine if that one is lost: each has the certificate authority and the root
+/// credentials. The others are known if the server's settings are, from the environment or its file.
+pub fn working_data_dir(given: PathBuf) -> PathBuf {
+    let works = |data_dir: &PathBuf| data_dir.join("drive.json").exists() && !has_failed(data_dir);
+    if works(&given) {
+        return given;
+    }
+    let texts = |(name, value): (OsString, OsString)| name.into_string().ok().zip(value.into_string().ok());
+    let inputs = Inputs { environment: std::env::vars_os().filter_map(texts).collect(), ..Inputs::default() };
+    let Ok(config) = Config::load(&inputs) else { return given };
+    let disks = config.data_dirs();
+    let is_given = |disk: &PathBuf| std::path::absolute(disk).ok() == std::path::absolute(&given).ok();
+    let is_of_this_machine = disks.iter().any(is_given);
+    disks.into_iter().find(|disk| is_of_this_machine && works(disk)).unwrap_or(given)
+}
+
+/// Returns whether the disk answers with I/O errors. Some of its files may still be cached.
+fn has_failed(data_dir: &Path) -> bool {
+    let errors = [authority_path(data_dir), root_credentials::path(data_dir)].map(|path| std::fs::read(path).err());
+    errors.iter().flatten().any(|error| Errno::from_io_error(error) == Some(Errno::IO))
+}
+
 /// Returns `named`, or else the certificate authority in the data directory, if there is one.
 pub fn authority(named: Option<PathBuf>, data_dir: &Path) -> Option<PathBuf> {
     named.or_else(|| Some(authority_path(data_dir)).filter(|path| path.exists()))
@@ -99,7 +124,7 @@ fn refused_certificate<'a>(error: &'a (dyn std::error::Error + 'static)) -> Opti
 fn advice(why: &CertificateError) -> Option<&'static str> {
     match why {
         CertificateError::UnknownIssuer => Some(
-            "the node uses its own certificate authority: copy the file that `onggi admin ca` prints there, and name the copy with --ca",
+            "the node uses its own certificate authority: copy the file that `onggi admin ca` prints there, and name the copy with --ca; on its machine, name a disk that works with --data-dir",
         ),
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
             Some("connect to the node by one of these names, or add this name to `tls.names` in its configuration")
@@ -113,6 +138,8 @@ fn advice(why: &CertificateError) -> Option<&'static str> {
 
 /// Limit for a request and its whole response. Every admin operation takes less.
 const TIMEOUT: Duration = Duration::from_secs(60);
+
+const ANOTHER_DISK: &str = "if that disk has failed, name another one of the machine with --data-dir";
 
 /// Enough for a list of a million users.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
@@ -136,14 +163,19 @@ impl AdminClient {
         if uri.scheme_str() != Some("https") {
             bail!("--endpoint: `{endpoint}` must begin with https://, because the admin API is only served over TLS");
         }
-        let credentials = root_credentials::find(&connection.data_dir)?.ok_or_else(|| {
+        let data_dir = &connection.data_dir;
+        let or_another_disk = |error: anyhow::Error| match has_failed(data_dir) {
+            true => anyhow!("{error:#}; {ANOTHER_DISK}"),
+            false => error,
+        };
+        let credentials = root_credentials::find(data_dir).map_err(or_another_disk)?.ok_or_else(|| {
             anyhow!(
                 "no credentials found: set ONGGI_ROOT_ACCESS_KEY and ONGGI_ROOT_SECRET_KEY to an access key of an admin user, \
-                 or set --data-dir to the node's data directory (currently {})",
-                connection.data_dir.display()
+                 or set --data-dir to the node's data directory (currently {}); {ANOTHER_DISK}",
+                data_dir.display()
             )
         })?;
-        let http = client(authority(connection.ca.clone(), &connection.data_dir).as_deref())?;
+        let http = client(authority(connection.ca.clone(), data_dir).as_deref()).map_err(or_another_disk)?;
         Ok(Self { endpoint, credentials, http })
     }
 

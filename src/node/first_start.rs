@@ -54,7 +54,7 @@ async fn attempt(services: &Services, cluster_name: &str, data_dirs: &[PathBuf])
         if identity.initialize(cluster_name, &credentials).await.context("create user root")? == Initialized::Before {
             identity.recover_root(&credentials).await.context("give the root user a new key and password")?;
         }
-        root_credentials::recovered(data_dir, left_in, &credentials)?;
+        root_credentials::recovered(data_dirs, left_in, &credentials)?;
         tracing::warn!(access_key = credentials.access_key, "the root user has a new access key and a new password");
         return Ok(RootKey { credentials: Some(credentials), created: false });
     }

@@ -1,5 +1,5 @@
 //! Disks of this process, each of which runs as a node of its own.
-//! Owns: which of them start and in which order, adding new ones, giving up failed ones, the host file.
+//! Owns: which of them start and in which order, adding new ones, giving up failed ones, the files that all have.
 //! Does not own: classifying directories (`directories`), starting a single node (`local_node`).
 //! Invariant: a disk that fails does not stop the others. The process has at least one node, or does not start.
 
@@ -22,12 +22,14 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
 use crate::files::router::DriveOptions;
+use crate::gateway::tls::AuthorityFiles;
 use crate::node::directories::{Directories, HostFile, KnownDisk};
 use crate::node::local_node::{LocalNode, OpenDisk, StartingNode};
 use crate::node::options::{Bound, SharedMemory};
 use crate::node::system::HostSystem;
 use crate::node::{first_start, join, member, takeover};
 use crate::observability::metrics::Metrics;
+use crate::root_credentials;
 
 /// How often disks are checked for failures.
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
@@ -55,6 +57,8 @@ pub struct HostParts {
     pub system: Arc<HostSystem>,
     pub metrics: Arc<Metrics>,
     pub roster: Roster,
+    /// `None` if the operator has named a certificate.
+    pub authority: Option<AuthorityFiles>,
     /// Set when the first disk is open.
     pub key: OnceLock<MasterKey>,
 }
@@ -168,10 +172,10 @@ impl Host {
         &self.parts.roster
     }
 
-    /// Returns the directories in use, in the order given. The first one holds the files of the process as a whole.
+    /// Returns the directories in use, in the order given.
     pub fn data_dirs(&self) -> Result<Vec<PathBuf>> {
         let in_use = self.parts.roster.in_use();
-        let given = std::iter::once(&self.parts.config.node.data_dir).chain(&self.parts.config.storage.more_data_dirs);
+        let given = self.parts.config.data_dirs().into_iter();
         let mut data_dirs = given.map(std::path::absolute).collect::<std::io::Result<Vec<_>>>()?;
         data_dirs.retain(|data_dir| in_use.iter().any(|node| node.data_dir == *data_dir));
         ensure!(!data_dirs.is_empty(), "no disk is in use");
@@ -262,7 +266,7 @@ impl Host {
         Ok(())
     }
 
-    /// Gives up failed disks while others work, and keeps the host file up to date, until `stop`.
+    /// Gives up failed disks while others work, and keeps the files of the host on all of them, until `stop`.
     pub async fn watch(self, stop: CancellationToken) {
         let mut kept = None;
         let mut writing: Option<JoinHandle<()>> = None;
@@ -271,9 +275,9 @@ impl Host {
             let file = self.file();
             // Written in a separate task, because access to a lost disk may block.
             if file != kept && writing.as_ref().is_none_or(JoinHandle::is_finished) {
-                let data_dirs = self.data_dirs_in_use();
+                let (data_dirs, authority) = (self.data_dirs_in_use(), self.parts.authority.clone());
                 kept = file.clone();
-                writing = Some(tokio::task::spawn_blocking(move || keep_everywhere(file, &data_dirs)));
+                writing = Some(tokio::task::spawn_blocking(move || keep_everywhere(file, authority, &data_dirs)));
             }
             let is_alone = self.parts.roster.in_use().len() == 1;
             let pause = if is_alone { WATCH_ALONE_INTERVAL } else { WATCH_INTERVAL };
@@ -351,11 +355,17 @@ fn is_removed(seen_by: &LocalNode, node: NodeId) -> bool {
     seen_by.cluster.placement().nodes.get(&node).is_some_and(|record| record.state == NodeState::Removed)
 }
 
-fn keep_everywhere(file: Option<HostFile>, data_dirs: &[PathBuf]) {
+/// Stores what belongs to the host on each disk, so that any of them may be lost.
+fn keep_everywhere(file: Option<HostFile>, authority: Option<AuthorityFiles>, data_dirs: &[PathBuf]) {
     let Some(file) = file else { return };
     for data_dir in data_dirs {
-        if let Err(error) = file.keep(data_dir) {
-            tracing::warn!(error = format!("{error:#}"), "cannot save the list of this host's disks");
+        let kept = [
+            ("the local certificate authority", authority.as_ref().map_or(Ok(()), |files| files.keep(data_dir))),
+            ("the root credentials", root_credentials::copy_if_missing(data_dirs, data_dir)),
+            ("the list of this host's disks", file.keep(data_dir)),
+        ];
+        for (what, error) in kept.into_iter().filter_map(|(what, kept)| Some((what, kept.err()?))) {
+            tracing::warn!(disk = %data_dir.display(), error = format!("{error:#}"), "cannot save {what}");
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Membership: the record of a node, join tokens, joining, and the refusal of commands that would lose data.
 
 mod drives;
+mod first_disk;
 
 use std::fs;
 

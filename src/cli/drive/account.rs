@@ -9,7 +9,7 @@ use http::{HeaderMap, Method};
 use serde_json::Value;
 
 use super::client::{DriveClient, SignIn, whole};
-use crate::cli::https::authority;
+use crate::cli::https::{authority, working_data_dir};
 use crate::cli::{output, password};
 
 #[derive(Debug, Args)]
@@ -51,7 +51,7 @@ pub fn home(given: Option<PathBuf>) -> Result<PathBuf> {
 pub async fn login(home: &Path, arguments: LoginArguments, json: bool) -> Result<()> {
     let LoginArguments { endpoint, user, password_stdin, ca, data_dir, device } = arguments;
     // The path is stored as an absolute one, because later commands may run in other directories.
-    let authority = authority(ca, &data_dir).map(std::path::absolute).transpose();
+    let authority = authority(ca, &working_data_dir(data_dir)).map(std::path::absolute).transpose();
     let sign_in = SignIn {
         endpoint: endpoint.trim_end_matches('/').to_owned(),
         authority: authority.context("cannot resolve the path of the certificate authority")?,

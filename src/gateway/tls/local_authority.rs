@@ -1,7 +1,7 @@
 //! Local authority: the certificate authority of a node without a configured certificate.
 //! Owns: `<data-dir>/tls`: the authority's certificate, which clients trust, and its private key, which never leaves
-//! the node.
-//! Invariant: the authority is created once, at the first start. The certificates that it issues exist in memory only.
+//! the machine. Each of its disks has a copy.
+//! Invariant: an authority is created only if no disk has one. The certificates that it issues exist in memory only.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -23,6 +23,14 @@ const CERTIFICATE_DAYS: i64 = 30;
 pub struct LocalAuthority {
     certificate: CertificateDer<'static>,
     issuer: Issuer<'static, KeyPair>,
+    pub files: AuthorityFiles,
+}
+
+/// The contents of `<data-dir>/tls`.
+#[derive(Clone, PartialEq)]
+pub struct AuthorityFiles {
+    key: String,
+    certificate: String,
 }
 
 /// The certificate of the authority, which clients must trust.
@@ -30,20 +38,44 @@ pub fn authority_path(data_dir: &Path) -> PathBuf {
     data_dir.join("tls").join("ca.pem")
 }
 
+fn key_path(data_dir: &Path) -> PathBuf {
+    data_dir.join("tls").join("ca-key.pem")
+}
+
 impl LocalAuthority {
-    pub fn open_or_create(data_dir: &Path) -> Result<Self> {
-        let path = authority_path(data_dir);
-        let key_path = data_dir.join("tls").join("ca-key.pem");
-        fs::create_dir_all(data_dir.join("tls")).context("create the directory of the local certificate authority")?;
-        let key = match private_file::read(&key_path).context("read the key of the local certificate authority")? {
-            Some(pem) => KeyPair::from_pem(&pem).with_context(|| format!("{} is damaged", key_path.display()))?,
-            None => {
-                let key = KeyPair::generate()?;
-                private_file::create(&key_path, &key.serialize_pem()).context("write the authority's key")?;
-                key
-            }
-        };
-        let params = authority_params(&key);
+    /// Returns the first authority that can be read. If there is none, creates one on the first disk that allows it.
+    pub fn open_or_create(data_dirs: &[PathBuf]) -> Result<Self> {
+        if let Some(authority) = data_dirs.iter().find_map(|data_dir| Self::open(data_dir).ok()?) {
+            return Ok(authority);
+        }
+        let mut created = data_dirs.iter().map(|data_dir| Self::create(data_dir));
+        let first = created.next().context("no disk is in use")?;
+        first.or_else(|error| created.find_map(Result::ok).ok_or(error))
+    }
+
+    fn open(data_dir: &Path) -> Result<Option<Self>> {
+        let key = private_file::read(&key_path(data_dir)).context("read the key of the local certificate authority")?;
+        key.map(|key| Self::with_key(data_dir, key)).transpose()
+    }
+
+    /// Fails, and says why, if the disk has an authority that cannot be read.
+    fn create(data_dir: &Path) -> Result<Self> {
+        if let Some(authority) = Self::open(data_dir)? {
+            return Ok(authority);
+        }
+        let key = KeyPair::generate()?.serialize_pem();
+        // This is the first write of a first start.
+        fs::create_dir_all(data_dir.join("tls")).with_context(|| {
+            format!("cannot write to {}: check its owner, and that its disk is mounted", data_dir.display())
+        })?;
+        private_file::create(&key_path(data_dir), &key).context("write the authority's key")?;
+        Self::with_key(data_dir, key)
+    }
+
+    fn with_key(data_dir: &Path, key_pem: String) -> Result<Self> {
+        let key =
+            KeyPair::from_pem(&key_pem).with_context(|| format!("{} is damaged", key_path(data_dir).display()))?;
+        let (path, params) = (authority_path(data_dir), authority_params(&key));
         // A crash between writing the two files leaves only the key; the certificate is derived from it.
         if !path.exists() {
             let pem = params.self_signed(&key)?.pem();
@@ -52,7 +84,8 @@ impl LocalAuthority {
         let pem = fs::read(&path).with_context(|| format!("read {}", path.display()))?;
         let certificate = rustls::pki_types::pem::PemObject::from_pem_slice(&pem)
             .with_context(|| format!("{} is damaged: delete it, and it is created again", path.display()))?;
-        Ok(Self { certificate, issuer: Issuer::new(params, key) })
+        let files = AuthorityFiles { key: key_pem, certificate: String::from_utf8_lossy(&pem).into_owned() };
+        Ok(Self { certificate, issuer: Issuer::new(params, key), files })
     }
 
     /// Issues a certificate with a new key for these names and addresses.
@@ -69,6 +102,26 @@ impl LocalAuthority {
         let certificate = params.signed_by(&key, &self.issuer)?;
         let private_key = PrivatePkcs8KeyDer::from(key.serialize_der());
         Ok((vec![certificate.der().clone(), self.certificate.clone()], private_key.into()))
+    }
+}
+
+impl AuthorityFiles {
+    /// Stores the authority on a disk that has none, or another one from a start without the other disks. One that cannot
+    /// be read is left alone, because it may be the one that clients trust.
+    pub fn keep(&self, data_dir: &Path) -> Result<()> {
+        if LocalAuthority::open(data_dir)?.is_some_and(|there| there.files == *self) {
+            return Ok(());
+        }
+        let (directory, path) = (data_dir.join("tls"), authority_path(data_dir));
+        // Not with its parents: if the disk has just been unmounted, the key must not be written to the one below it.
+        if !directory.exists() {
+            fs::create_dir(&directory).with_context(|| format!("create {}", directory.display()))?;
+        }
+        // In this order, a crash never leaves a key with the certificate of another one.
+        private_file::remove(&path)
+            .and_then(|()| private_file::replace(&key_path(data_dir), &self.key))
+            .and_then(|()| private_file::create_public(&path, &self.certificate))
+            .with_context(|| format!("write {} and its key", path.display()))
     }
 }
 
@@ -90,13 +143,50 @@ fn authority_params(key: &KeyPair) -> CertificateParams {
 mod tests {
     use super::*;
 
+    fn disks() -> (tempfile::TempDir, [PathBuf; 2]) {
+        let directory = tempfile::tempdir().unwrap();
+        let disks = ["a", "b"].map(|name| directory.path().join(name));
+        (directory, disks)
+    }
+
+    fn files(data_dirs: &[PathBuf]) -> AuthorityFiles {
+        LocalAuthority::open_or_create(data_dirs).unwrap().files
+    }
+
     #[test]
     fn the_authority_stays_the_same_and_its_certificates_differ() {
-        let directory = tempfile::tempdir().unwrap();
+        let (_directory, disks) = disks();
         let names = ["localhost".to_string(), "127.0.0.1".to_string()];
-        let first = LocalAuthority::open_or_create(directory.path()).unwrap().issue(&names).unwrap();
-        let second = LocalAuthority::open_or_create(directory.path()).unwrap().issue(&names).unwrap();
+        let first = LocalAuthority::open_or_create(&disks).unwrap().issue(&names).unwrap();
+        let second = LocalAuthority::open_or_create(&disks).unwrap().issue(&names).unwrap();
         assert_eq!(first.0[1], second.0[1], "the authority");
         assert_ne!(first.0[0], second.0[0], "the certificates");
+    }
+
+    #[test]
+    fn a_new_first_disk_makes_no_new_authority() {
+        let (_directory, disks) = disks();
+        let before = files(&disks[1..]);
+        assert!(files(&disks) == before);
+    }
+
+    #[test]
+    fn a_first_disk_that_comes_back_brings_its_authority_to_the_others() {
+        let (_directory, disks) = disks();
+        let (trusted, meanwhile) = (files(&disks), files(&disks[1..]));
+        assert!(trusted != meanwhile);
+        files(&disks).keep(&disks[1]).unwrap();
+        assert!(files(&disks[1..]) == trusted);
+    }
+
+    #[test]
+    fn an_authority_that_cannot_be_read_is_not_overwritten() {
+        let (_directory, disks) = disks();
+        let trusted = files(&disks);
+        fs::write(authority_path(&disks[0]), "").unwrap();
+        let refused = LocalAuthority::open_or_create(&disks[..1]).err().unwrap();
+        assert!(refused.to_string().contains("is damaged"), "{refused}");
+        assert!(files(&disks).keep(&disks[0]).is_err());
+        assert_eq!(fs::read_to_string(key_path(&disks[0])).unwrap(), trusted.key);
     }
 }

@@ -27,8 +27,8 @@ const USERS: usize = 12;
 const SIZES: [usize; 2] = [3_000, 100_000];
 
 /// One process and its directories.
-struct Place {
-    data_dirs: Vec<PathBuf>,
+pub struct Place {
+    pub data_dirs: Vec<PathBuf>,
     /// Addresses that stay the same if the process starts itself again.
     s3: String,
     web: String,
@@ -36,12 +36,12 @@ struct Place {
 }
 
 impl Place {
-    fn new(directory: &TempDir, names: &[&str]) -> Self {
+    pub fn new(directory: &TempDir, names: &[&str]) -> Self {
         let [s3, web, peer] = [(); 3].map(|()| free_address());
         Self { data_dirs: names.iter().map(|name| directory.path().join(name)).collect(), s3, web, peer }
     }
 
-    fn command(&self) -> Command {
+    pub fn command(&self) -> Command {
         let mut command = onggi();
         command.arg("server");
         for data_dir in &self.data_dirs {
@@ -146,7 +146,7 @@ fn bucket(number: usize) -> String {
     format!("bucket-{number}")
 }
 
-fn wait(what: &str, holds: impl Fn() -> bool) {
+pub fn wait(what: &str, holds: impl Fn() -> bool) {
     let begun = Instant::now();
     while !holds() {
         assert!(begun.elapsed() < WAIT_MAX, "timed out after {WAIT_MAX:?}: {what}");
@@ -191,7 +191,7 @@ fn wait_for_failure(node: &Node) {
     });
 }
 
-fn hide(data_dir: &Path) -> PathBuf {
+pub fn hide(data_dir: &Path) -> PathBuf {
     let hidden = data_dir.with_extension("hidden");
     std::fs::rename(data_dir, &hidden).unwrap();
     hidden
