@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, RETRY_AFTER};
-use http::{HeaderValue, Request, Response, StatusCode, Uri};
+use http::{HeaderName, HeaderValue, Request, Response, StatusCode, Uri};
 use hyper::body::{Body, Incoming};
 use onggi_cluster::ThisHost;
 use tracing::Instrument;
@@ -27,9 +27,15 @@ use crate::observability::access::noting;
 /// others never.
 const RETRY_AFTER_SECONDS: HeaderValue = HeaderValue::from_static("1");
 
+/// AWS's SDKs read only this header, which is in milliseconds. Without it, recent ones make all three attempts within 150 ms
+/// unless the error is `SlowDown`, and so fail before a new leader is elected.
+const SDK_RETRY_AFTER: (HeaderName, HeaderValue) =
+    (HeaderName::from_static("x-amz-retry-after"), HeaderValue::from_static("1000"));
+
 /// An API behind a listener. Its responses carry the request ID and, for the access log, an `OperationName`.
 pub trait Api: Clone + Send + Sync + 'static {
     const NAME: &'static str;
+    const IS_FOR_AWS_SDKS: bool = false;
     type Body: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static;
 
     fn handle(
@@ -116,6 +122,7 @@ impl<A: Api> Service for Front<A> {
         };
         if matches!(response.status(), StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {
             response.headers_mut().entry(RETRY_AFTER).or_insert(RETRY_AFTER_SECONDS);
+            response.headers_mut().extend(A::IS_FOR_AWS_SDKS.then_some(SDK_RETRY_AFTER));
         }
         unread_body.settle(&mut response).await;
         end.answered(response.status(), response.extensions().get::<OperationName>().copied());

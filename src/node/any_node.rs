@@ -39,6 +39,7 @@ impl S3Port {
 
 impl Api for S3Port {
     const NAME: &'static str = S3Api::NAME;
+    const IS_FOR_AWS_SDKS: bool = true;
     type Body = <S3Api as Api>::Body;
 
     async fn handle(

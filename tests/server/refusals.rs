@@ -38,6 +38,7 @@ async fn more_requests_than_are_worked_on() {
     let mut first = begin_put_until_asked(&node, "/bucket/first", &body);
     let refused = s3(&node, Method::GET, "/bucket", b"").await;
     assert_eq!(refused.status(), StatusCode::SERVICE_UNAVAILABLE);
+    assert_eq!(refused.headers()["x-amz-retry-after"], "1000");
     assert!(String::from_utf8_lossy(refused.body()).contains("<Code>SlowDown</Code>"), "{refused:?}");
     let second = begin_put(&node, "/bucket/second", &body);
     assert_eq!(status_line(&mut { second }), "HTTP/1.1 503 Service Unavailable");
