@@ -26,6 +26,7 @@ pub use identity::identity_of;
 
 use std::io::{IsTerminal, Write};
 use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -65,6 +66,7 @@ pub struct Node {
     system: Arc<HostSystem>,
     peers: Part,
     s3: Part,
+    s3_socket: OwnedFd,
     web: Part,
     welcome: Welcome,
     stop_grace: Duration,
@@ -91,7 +93,7 @@ struct Started {
 }
 
 impl Started {
-    fn with(self, early: EarlyListeners) -> Node {
+    fn with(self, early: EarlyListeners, s3_socket: OwnedFd) -> Node {
         let Self { host, system, s3, welcome, stop_grace } = self;
         let EarlyListeners { mut web, peers } = early;
         let roster = host.roster().clone();
@@ -100,7 +102,7 @@ impl Started {
         web.spawn("drives", |stop| async move {
             tokio::join!(watch.watch(stop.clone()), add.add_drives(stop.clone()), remove.remove_given_up(stop));
         });
-        Node { host, system, peers, s3, web, welcome, stop_grace }
+        Node { host, system, peers, s3, s3_socket, web, welcome, stop_grace }
     }
 }
 
@@ -117,6 +119,7 @@ impl Node {
         // Bind before any disk is touched: an address that is in use is the most common mistake.
         let s3 = bind("s3", config.s3.listen, config.s3.proxy_protocol, &config).await?;
         let web = bind("web", config.web.listen, config.web.proxy_protocol, &config).await?;
+        let s3_socket = s3.share().context("keep the socket of the S3 listener")?;
         let peer_port = PeerPort::bind(config.cluster.peer_listen).await?;
         let bound = Bound { peer: peer_port.address()?, web: web.address()?, s3: s3.address()? };
         let directories = directories::classify(&config.data_dirs(), replaced)?;
@@ -155,7 +158,7 @@ impl Node {
         let parts =
             HostParts { config, bound, nodes, this_host, memory, drive, system, metrics, roster, authority, key };
         match Self::start_host(parts, directories, join_token, s3).await {
-            Ok(started) => Ok(started.with(early)),
+            Ok(started) => Ok(started.with(early, s3_socket)),
             Err(error) => {
                 early.web.stop().await;
                 early.peers.stop().await;
@@ -208,6 +211,9 @@ impl Node {
         let first = host.roster().serving().context("no disk is in use")?;
         let root_key = first_start::prepare(&first.services, &config.cluster.name, &host.data_dirs()?).await?;
         system.set_cluster_name(first.services.identity.cluster_name().await.context("read the cluster's name")?);
+        if host.goes_on_alone() {
+            takeover::wait_for_volumes(&first).await;
+        }
         system.enter(Phase::Serving);
         Ok(root_key)
     }
@@ -243,6 +249,11 @@ impl Node {
         self.system.restart()
     }
 
+    /// Returns the socket of the S3 listener, for the process that takes the place of this one.
+    pub fn s3_socket(&self) -> std::io::Result<OwnedFd> {
+        self.s3_socket.try_clone()
+    }
+
     /// Makes `/readyz` fail and waits until load balancers had time to switch to other processes. Returns early if no
     /// other process is up.
     pub async fn wind_down(&self) {
@@ -260,6 +271,7 @@ impl Node {
         self.system.begin_stop();
         // Transfer leadership while requests are still accepted, so that clients need not wait for an election.
         join_all(self.host.roster().in_use().iter().map(|node| node.cluster.hand_over(HAND_OVER_MAX))).await;
+        drop(self.s3_socket);
         self.s3.stop().await;
         self.web.stop().await;
         self.host.stop().await;

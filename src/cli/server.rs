@@ -94,7 +94,7 @@ pub async fn run(arguments: ServerArguments) -> anyhow::Result<()> {
         _ = interrupt.recv() => tracing::info!("SIGINT: stopping"),
         () = restart.cancelled() => {
             export::flush().await;
-            return Err(start_again());
+            return Err(start_again(&node));
         }
         failed = node.failed() => {
             node.stop().await;
@@ -128,10 +128,12 @@ pub fn check(arguments: ServerArguments) -> anyhow::Result<()> {
 
 /// Replaces the process by a new one with the same arguments. Returns only if that fails; then whoever watches over the
 /// process has to start it. Like after a kill, nothing acknowledged is lost.
-fn start_again() -> anyhow::Error {
-    let replaced =
-        std::env::current_exe().map(|program| Command::new(program).args(std::env::args_os().skip(1)).exec());
-    let (Ok(error) | Err(error)) = replaced;
+fn start_again(node: &Node) -> anyhow::Error {
+    let replace = || {
+        let mut command = Command::new(std::env::current_exe()?);
+        Ok(command.args(std::env::args_os().skip(1)).stdin(node.s3_socket()?).exec())
+    };
+    let (Ok(error) | Err(error)): std::io::Result<_> = replace();
     anyhow::Error::new(error).context("the process has to be started again, and cannot do it by itself")
 }
 

@@ -4,6 +4,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
+use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,8 +33,12 @@ pub struct Listener {
 }
 
 impl Listener {
+    /// Takes the socket that is the standard input if it listens on this address, and else makes one.
     pub async fn bind(name: &'static str, address: SocketAddr, config: &GatewayConfig) -> io::Result<Self> {
-        let socket = TcpListener::bind(address).await?;
+        let socket = match inherited(address) {
+            Some(socket) => socket,
+            None => TcpListener::bind(address).await?,
+        };
         let options = ConnectionOptions {
             header_bytes_max: usize::try_from(config.header_bytes_max.0).unwrap_or(usize::MAX),
             bounds: Bounds { headers: config.header_timeout, idle: config.idle_timeout, stall: config.stall_timeout },
@@ -63,6 +68,12 @@ impl Listener {
     /// The bound address, with the port that the system chose if the configuration says 0.
     pub fn address(&self) -> io::Result<SocketAddr> {
         self.socket.local_addr()
+    }
+
+    /// Returns a second handle of the socket, which keeps it open. A process that starts itself again passes it on as its
+    /// standard input, so that clients which connect meanwhile wait, instead of being refused.
+    pub fn share(&self) -> io::Result<OwnedFd> {
+        self.socket.as_fd().try_clone_to_owned()
     }
 
     /// Accepts connections until `stop`, then waits at most `shutdown_timeout` for requests in progress.
@@ -117,4 +128,16 @@ impl Listener {
             }
         }
     }
+}
+
+fn inherited(address: SocketAddr) -> Option<TcpListener> {
+    let socket = std::net::TcpListener::from(io::stdin().as_fd().try_clone_to_owned().ok()?);
+    let bound = socket.local_addr().ok()?;
+    if bound.ip() != address.ip() || ![0, bound.port()].contains(&address.port()) {
+        return None;
+    }
+    // Otherwise the port would stay open after a stop has closed the listener.
+    rustix::stdio::dup2_stdin(std::fs::File::open("/dev/null").ok()?).ok()?;
+    socket.set_nonblocking(true).ok()?;
+    TcpListener::from_std(socket).ok()
 }

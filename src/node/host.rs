@@ -9,7 +9,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use futures::StreamExt;
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
 use onggi_cluster::ThisHost;
 use onggi_cluster::id::{HostId, NodeId};
 use onggi_cluster::metadata::membership::{NodeState, NodeUpdate};
@@ -31,7 +33,7 @@ use crate::node::{first_start, join, member, takeover};
 use crate::observability::metrics::Metrics;
 use crate::root_credentials;
 
-/// How often disks are checked for failures.
+/// How often the disks are looked at, besides when one fails.
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Interval if there is only one disk. It is not given up, so only the host file may change.
@@ -82,7 +84,7 @@ impl Host {
     pub async fn open(parts: HostParts, directories: Directories) -> Result<(Self, Vec<StartingNode>)> {
         let host = Self { parts: Arc::new(parts), directories: Arc::new(directories) };
         for (data_dir, why) in &host.directories.failed {
-            host.report_idle(data_dir, why.clone());
+            host.leave_out(data_dir, why.clone());
         }
         let first: Vec<&PathBuf> = match host.directories.members.is_empty() {
             true => host.directories.new.iter().take(1).collect(),
@@ -115,13 +117,13 @@ impl Host {
             match node {
                 Ok(node) => arriving.push(node),
                 Err(error) => {
-                    host.report_idle(&data_dir, format!("{error:#}"));
+                    host.leave_out(&data_dir, format!("{error:#}"));
                     last_error = Some(error);
                 }
             }
         }
         for (data_dir, error) in failures {
-            host.report_idle(data_dir, format!("{error:#}"));
+            host.leave_out(data_dir, format!("{error:#}"));
         }
         match last_error {
             Some(error) if arriving.is_empty() => Err(error),
@@ -180,6 +182,11 @@ impl Host {
         data_dirs.retain(|data_dir| in_use.iter().any(|node| node.data_dir == *data_dir));
         ensure!(!data_dirs.is_empty(), "no disk is in use");
         Ok(data_dirs)
+    }
+
+    /// Returns whether one disk of several is left.
+    pub fn goes_on_alone(&self) -> bool {
+        self.parts.roster.in_use().len() == 1 && self.directories.disks.len() > 1
     }
 
     pub fn home(&self) -> Result<PathBuf> {
@@ -271,6 +278,9 @@ impl Host {
         let mut kept = None;
         let mut writing: Option<JoinHandle<()>> = None;
         loop {
+            let in_use = self.parts.roster.in_use();
+            let working: Vec<&LocalNode> =
+                in_use.iter().map(Arc::as_ref).filter(|node| node.failure().is_none()).collect();
             self.give_up_failed();
             let file = self.file();
             // Written in a separate task, because access to a lost disk may block.
@@ -279,9 +289,9 @@ impl Host {
                 kept = file.clone();
                 writing = Some(tokio::task::spawn_blocking(move || keep_everywhere(file, authority, &data_dirs)));
             }
-            let is_alone = self.parts.roster.in_use().len() == 1;
-            let pause = if is_alone { WATCH_ALONE_INTERVAL } else { WATCH_INTERVAL };
-            if stop.run_until_cancelled(sleep(pause)).await.is_none() {
+            let pause = if in_use.len() == 1 { WATCH_ALONE_INTERVAL } else { WATCH_INTERVAL };
+            // Until a disk is given up, uploads are sent to it, and clients use up their retries.
+            if stop.run_until_cancelled(timeout(pause, first_failure(&working))).await.is_none() {
                 return;
             }
         }
@@ -345,9 +355,23 @@ impl Host {
         self.parts.roster.in_use().iter().map(|node| node.data_dir.clone()).collect()
     }
 
+    /// A disk that cannot be opened has failed until the next start, so nobody waits for it.
+    fn leave_out(&self, data_dir: &Path, why: String) {
+        let known = self.directories.disks.iter().filter(|disk| Path::new(&disk.path) == data_dir);
+        known.for_each(|disk| self.parts.this_host.note_failed(NodeId(disk.node)));
+        self.report_idle(data_dir, why);
+    }
+
     fn report_idle(&self, data_dir: &Path, why: String) {
         tracing::warn!(disk = %data_dir.display(), why, "a disk is not in use");
         self.parts.roster.set_idle(data_dir, why);
+    }
+}
+
+async fn first_failure(nodes: &[&LocalNode]) {
+    let mut failures: FuturesUnordered<_> = nodes.iter().map(|node| node.wait_for_failure()).collect();
+    if failures.next().await.is_none() {
+        std::future::pending::<()>().await;
     }
 }
 

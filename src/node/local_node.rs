@@ -271,6 +271,11 @@ impl LocalNode {
         self.failure.get().cloned().or_else(|| self.cluster.engine().disk().health().status().failed)
     }
 
+    /// Returns when the disk has failed.
+    pub async fn wait_for_failure(&self) {
+        self.cluster.engine().disk().poison().wait().await;
+    }
+
     pub fn takes_objects(&self) -> bool {
         self.cluster.engine().disk().health().status().takes_objects
     }

@@ -7,17 +7,24 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
-use onggi_cluster::id::NodeId;
+use onggi_cluster::ErrorKind;
+use onggi_cluster::id::{NodeId, OwnerKey};
 use onggi_cluster::recovery::{self, DriveReport};
 use onggi_storage_engine::StorageEngine;
 use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
 
 use crate::node::local_node::LocalNode;
 use crate::private_file;
 
 const FORMAT: u32 = 1;
+
+/// The director of the volumes looks at the disks once a second.
+const VOLUMES_WAIT_MAX: Duration = Duration::from_secs(5);
+const VOLUMES_POLL: Duration = Duration::from_millis(20);
 
 /// `<data-dir>/peer/lost.json`: removed when the disk has taken over.
 #[derive(Serialize, Deserialize)]
@@ -58,6 +65,17 @@ pub async fn carry_out(data_dir: &Path, engine: &StorageEngine, node: NodeId) ->
         Err(refusal) => tracing::warn!(node = node.0, %refusal, "the disk does not go on alone"),
     }
     std::fs::remove_file(&path).with_context(|| format!("remove {}", path.display()))
+}
+
+/// Waits a moment until a volume takes uploads. All volumes of two disks need both, so those of the one that is left are
+/// made first. Meanwhile requests wait for the start, instead of being refused.
+pub async fn wait_for_volumes(node: &LocalNode) {
+    let data = node.cluster.data();
+    let has_none = || data.check_room(OwnerKey(0)).is_err_and(|error| error.kind() == ErrorKind::Unavailable);
+    let end = Instant::now() + VOLUMES_WAIT_MAX;
+    while has_none() && Instant::now() < end {
+        sleep(VOLUMES_POLL).await;
+    }
 }
 
 fn path(data_dir: &Path) -> std::path::PathBuf {

@@ -2,6 +2,7 @@
 
 mod drives;
 mod first_disk;
+mod takeover;
 
 use std::fs;
 

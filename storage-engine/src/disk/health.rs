@@ -255,6 +255,7 @@ pub struct Poison {
 #[derive(Default)]
 struct PoisonState {
     cause: OnceLock<Error>,
+    has_cause: CancellationToken,
     /// Calls that the disk has not ended yet: for how many intervals.
     pending: Mutex<BTreeMap<u64, u32>>,
     /// Numbers the calls.
@@ -287,8 +288,14 @@ impl Poison {
     pub fn set(&self, cause: Error) -> Error {
         if self.inner.cause.set(cause.clone()).is_ok() {
             tracing::error!(error = %cause, "disk failed: no more writes until a restart");
+            self.inner.has_cause.cancel();
         }
         cause
+    }
+
+    /// Returns when the disk has failed.
+    pub async fn wait(&self) {
+        self.inner.has_cause.cancelled().await;
     }
 
     pub fn cause(&self) -> Option<&Error> {
@@ -336,16 +343,24 @@ impl Poison {
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
     use crate::disk::health::Poison;
     use crate::error::{Error, ErrorKind};
+
+    fn has_failed(poison: &Poison) -> bool {
+        pin!(poison.wait()).poll(&mut Context::from_waker(Waker::noop())).is_ready()
+    }
 
     #[test]
     fn the_first_cause_stays_and_every_clone_sees_it() {
         let poison = Poison::default();
         let other = poison.clone();
-        assert!(other.check().is_ok());
+        assert!(other.check().is_ok() && !has_failed(&other));
         poison.set(Error::new(ErrorKind::DiskFailed, "sync log"));
         poison.set(Error::new(ErrorKind::DiskFailed, "sync extent"));
+        assert!(has_failed(&other));
         let error = other.check().expect_err("poisoned");
         assert_eq!((error.kind, error.to_string()), (ErrorKind::DiskFailed, "disk failed earlier: sync log".into()));
     }

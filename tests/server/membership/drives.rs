@@ -53,7 +53,7 @@ impl Place {
         command
     }
 
-    fn start(&self) -> Node {
+    pub fn start(&self) -> Node {
         Node::run(self.command(), &self.data_dirs[0])
     }
 
