@@ -1,6 +1,7 @@
 //! How fast each disk takes the chunks of all bodies, which tells a busy disk from a slow one. The time of one append does
 //! not: when disks limit the uploads, the whole queue is at the one with the most work.
-//! Owns: counting what this node stores on each disk, and asking a disk what all nodes store there (`DISK_INTAKE`).
+//! Owns: counting what this node stores on each disk, which disks gave it no answer, and asking a disk what all nodes store
+//! there (`DISK_INTAKE`).
 //! Does not own: how long a body waits for either (`writer::replicated_blob`).
 
 use std::collections::BTreeMap;
@@ -29,6 +30,9 @@ const ASK_AHEAD: Duration = Duration::from_millis(250);
 /// A disk that has just become busy must be known as such before the patience of a body ends.
 const ASK_PAUSE: Duration = Duration::from_millis(20);
 
+/// A disk that gave no answer counts as silent for so long. If it hangs, its host has given it up by then.
+const SILENT_FOR: Duration = Duration::from_secs(30);
+
 #[derive(Debug, PartialEq, Field, Record)]
 #[record("intake of a disk")]
 struct Answer {
@@ -47,6 +51,7 @@ pub struct Intakes {
 struct Intake {
     busy_until: Option<Instant>,
     asked_at: Option<Instant>,
+    silent_at: Option<Instant>,
 }
 
 impl Intakes {
@@ -62,6 +67,15 @@ impl Intakes {
     /// Notes bytes that another node has stored on this disk.
     pub fn note_received(&self, bytes: usize) {
         self.note_stored(self.node, bytes);
+    }
+
+    /// Notes that a disk has not answered an append or a sync of this node.
+    pub fn note_silent(&self, node: NodeId) {
+        self.disks.lock().entry(node).or_default().silent_at = Some(Instant::now());
+    }
+
+    pub fn is_silent(&self, node: NodeId) -> bool {
+        self.disks.lock().get(&node).and_then(|disk| disk.silent_at).is_some_and(|at| at.elapsed() < SILENT_FOR)
     }
 
     /// Returns how much longer the disk counts as busy if it stores nothing more.

@@ -24,7 +24,7 @@ use crate::data::intakes::Intakes;
 use crate::data::open_blobs::OpenBlob;
 use crate::data::remote_chunks::RemoteChunks;
 use crate::data::repair::RepairQueue;
-use crate::data::replica_map::{Holder, ReplicaMapWatch, ReplicaSet};
+use crate::data::replica_map::{Holder, ReplicaMap, ReplicaMapWatch, ReplicaSet};
 use crate::data::rooms::{Room, Rooms};
 use crate::data::volume_choice;
 use crate::data::writer::replicated_blob::{Replica, ReplicatedBlob};
@@ -294,9 +294,23 @@ impl Destination {
     fn place(&self, blob: BlobId, shards_max: u64) -> Result<(BlobId, Arc<ReplicaSet>)> {
         let map = self.replicas.borrow().clone();
         match volume_choice::choose(&map, shards_max, &|node| self.look(node), || self.random.next_u64())? {
-            Some(set) => Ok((self.blob_in(&set, blob), set)),
+            Some(set) => {
+                let set = self.instead_of_silent(&map, &set).unwrap_or(set);
+                Ok((self.blob_in(&set, blob), set))
+            }
             None => Ok((blob, map.set_of_owner(blob.owner())?)),
         }
+    }
+
+    /// Returns another volume with the same code, if `set` has a silent disk and that one has none. A disk that hangs is up
+    /// for half a minute, in which a client would use up its attempts there.
+    fn instead_of_silent(&self, map: &ReplicaMap, set: &ReplicaSet) -> Option<Arc<ReplicaSet>> {
+        let is_silent = |node: &NodeId| self.intakes.is_silent(*node);
+        set.voters.iter().find(|node| is_silent(node))?;
+        let look = |node| if is_silent(&node) { (false, None) } else { self.look(node) };
+        let other = volume_choice::choose(map, set.data_shards.into(), &look, || self.random.next_u64()).ok()??;
+        let code = |set: &ReplicaSet| (set.data_shards, set.voters.len());
+        (code(&other) == code(set) && !other.voters.iter().any(is_silent)).then_some(other)
     }
 
     /// Chooses where a small blob goes: `None` if it should be part of the command.

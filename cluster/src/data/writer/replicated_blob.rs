@@ -275,7 +275,12 @@ impl ReplicatedBlob {
                 self.parts[replica].appended.extend(appended);
             }
             Ok((replica, Ok(Step::Synced))) => self.quorum.synced(replica),
-            Ok((replica, Err(error))) => self.lose(replica, &error),
+            Ok((replica, Err(error))) => {
+                if error.kind() == ErrorKind::OutcomeUnknown {
+                    self.destination.intakes.note_silent(self.parts[replica].member.node);
+                }
+                self.lose(replica, &error);
+            }
             // The step was aborted because its replica was dropped.
             Err(stopped) => self.broken |= stopped.is_panic(),
         }

@@ -171,6 +171,26 @@ async fn a_slow_replica_is_dropped_and_its_memory_with_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn after_a_body_has_failed_at_a_disk_that_hangs_the_next_ones_go_elsewhere() {
+    let nodes = TestNodes::start(4, 3).await;
+    nodes.add_volumes(&[&[2, 4], &[3, 4], &[2, 3]]);
+    slow_down(&nodes, 4, Duration::from_secs(3600));
+    let (body, mut failed) = (body(BODY_BYTES, 1), 0);
+    for _ in 0..20 {
+        failed += usize::from(nodes.node(1).put(&body).await.is_err());
+    }
+    assert_eq!(failed, 1);
+
+    slow_down(&nodes, 4, Duration::ZERO);
+    nodes.add_volumes(&[&[2, 4]]);
+    nodes.node(1).put(&body).await.expect("there is no other volume, so the disk is tried");
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    nodes.add_volumes(&[&[2, 4], &[3, 4], &[2, 3]]);
+    let stored = try_join_all((0..20).map(|_| nodes.node(1).put(&body))).await.expect("are stored");
+    assert!(stored.iter().any(|content| blob_of(content).volume() != Some(VolumeId(3))), "it is used again");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_busy_disk_keeps_its_shards_and_a_slow_one_does_not() {
     // Each chunk takes as long in both cases, but the disk stores 25 MiB/s in one and 3 in the other.
     for (clients, dropped) in [(8, 0), (1, 1)] {
