@@ -27,8 +27,8 @@ use crate::observability::access::noting;
 /// others never.
 const RETRY_AFTER_SECONDS: HeaderValue = HeaderValue::from_static("1");
 
-/// AWS's SDKs read only this header, which is in milliseconds. Without it, recent ones make all three attempts within 150 ms
-/// unless the error is `SlowDown`, and so fail before a new leader is elected.
+/// In milliseconds. aws-cli 2.36 reads this header and not `Retry-After`. Without it, all its attempts are made within 150 ms
+/// unless the error is `SlowDown`, so they fail before a new leader is elected.
 const SDK_RETRY_AFTER: (HeaderName, HeaderValue) =
     (HeaderName::from_static("x-amz-retry-after"), HeaderValue::from_static("1000"));
 

@@ -33,7 +33,7 @@ use crate::node::{first_start, join, member, takeover};
 use crate::observability::metrics::Metrics;
 use crate::root_credentials;
 
-/// How often the disks are looked at, besides when one fails.
+/// How often the host file is compared with the disks in use. A disk that fails is noticed at once.
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Interval if there is only one disk. It is not given up, so only the host file may change.

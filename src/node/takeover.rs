@@ -67,8 +67,8 @@ pub async fn carry_out(data_dir: &Path, engine: &StorageEngine, node: NodeId) ->
     std::fs::remove_file(&path).with_context(|| format!("remove {}", path.display()))
 }
 
-/// Waits a moment until a volume takes uploads. All volumes of two disks need both, so those of the one that is left are
-/// made first. Meanwhile requests wait for the start, instead of being refused.
+/// Waits until a volume takes uploads, or for `VOLUMES_WAIT_MAX`. The old volumes need both disks, so uploads would be refused
+/// until the director has made new ones. Requests wait as long as the start does.
 pub async fn wait_for_volumes(node: &LocalNode) {
     let data = node.cluster.data();
     let has_none = || data.check_room(OwnerKey(0)).is_err_and(|error| error.kind() == ErrorKind::Unavailable);

@@ -113,7 +113,7 @@ impl AuthorityFiles {
             return Ok(());
         }
         let (directory, path) = (data_dir.join("tls"), authority_path(data_dir));
-        // Not with its parents: if the disk has just been unmounted, the key must not be written to the one below it.
+        // Parents are not created: if the disk has just been unmounted, the key would be written to the system's disk.
         if !directory.exists() {
             fs::create_dir(&directory).with_context(|| format!("create {}", directory.display()))?;
         }
