@@ -60,14 +60,25 @@ pub struct Split {
 impl Change {
     /// Whether the outcome can be `Unfinished`.
     pub fn may_be_unfinished(&self) -> bool {
-        let (Self::Owner { change, .. } | Self::DatedOwner { change, .. }) = self else { return false };
-        let (OwnerChange::Tree { change, .. }
-        | OwnerChange::TreeBelow { change, .. }
-        | OwnerChange::TreeShared { change, .. }) = change
-        else {
-            return false;
-        };
-        matches!(change, TreeChange::Move { .. } | TreeChange::Untrash { .. } | TreeChange::LinkCopy { .. })
+        match self {
+            Self::System(change) => matches!(
+                change,
+                SystemChange::DeleteUser { .. }
+                    | SystemChange::ForgetUser { .. }
+                    | SystemChange::ChangeIamUser { .. }
+                    | SystemChange::CreateLimitedKey { .. }
+                    | SystemChange::CreateKeyAsAdmin { .. }
+            ),
+            Self::Owner { change, .. } | Self::DatedOwner { change, .. } => match change {
+                OwnerChange::Tree { change, .. }
+                | OwnerChange::TreeBelow { change, .. }
+                | OwnerChange::TreeShared { change, .. } => {
+                    matches!(change, TreeChange::Move { .. } | TreeChange::Untrash { .. } | TreeChange::LinkCopy { .. })
+                }
+                other => matches!(other, OwnerChange::DropBucket { .. }),
+            },
+            Self::Group { .. } => false,
+        }
     }
 }
 

@@ -18,6 +18,8 @@ pub const DESCRIPTION_BYTES: usize = 256;
 pub const CLIENT_NAME_CHARACTERS: usize = 100;
 /// Users, groups, roles and managed policies of one account, together.
 pub const IAM_USERS: usize = 5_000;
+/// Limited keys of an account at which its IAM users get no further ones. AWS allows two for each IAM user.
+pub const IAM_KEYS: usize = 2 * IAM_USERS;
 pub const IAM_POLICIES: usize = 100;
 /// Groups of an IAM user and policies attached to it, together.
 pub const IAM_LINKS: usize = 20;

@@ -80,7 +80,7 @@ pub enum Outcome {
     /// users here.
     #[tag(33)]
     UserMirrored { keys_taken: Vec<String> },
-    /// The command only prepared its change, and must be sent again (`Change::may_be_unfinished`).
+    /// The command did only a part of its work, and must be sent again (`Change::may_be_unfinished`).
     #[tag(41)]
     Unfinished,
 }

@@ -1,5 +1,6 @@
 //! Decides changes of users, access keys, passwords and grants.
-//! Cost: DeleteUser is linear in the user's keys and IAM identities. CreateGrant reads the owner's grants, 320 at most.
+//! Cost: DeleteUser is linear in the user's keys and IAM identities, up to a step of each (`Draft::step`). CreateGrant
+//! reads the owner's grants, 320 at most.
 
 use crate::account::iam::{KeyRights, LimitedKeyRecord};
 use crate::account::{
@@ -69,6 +70,7 @@ pub(crate) fn update_user(
     Ok(Outcome::Done)
 }
 
+/// A user with more than one command deletes is disabled until the last one.
 pub(crate) fn delete_user(draft: &mut Draft<'_>, user: UserId) -> Decision<Outcome> {
     let record: UserRecord = draft.get(&SystemSpace.user(user))?.ok_or(Refusal::NoSuchUser)?;
     if user == UserId::ROOT {
@@ -77,10 +79,10 @@ pub(crate) fn delete_user(draft: &mut Draft<'_>, user: UserId) -> Decision<Outco
     if query::owns_bucket_name(draft.view(), user)? {
         return Err(Refusal::UserOwnsBuckets.into());
     }
-    for key in query::access_keys(draft.view(), user)? {
-        remove_key(draft, &key);
+    if !delete_keys(draft, user)? || !iam::delete_account(draft, user)? {
+        update_user(draft, user, Some(false), None)?;
+        return Ok(Outcome::Unfinished);
     }
-    iam::delete_account(draft, user)?;
     person::delete(draft, user)?;
     draft.delete(SystemSpace.password(user));
     draft.delete(SystemSpace.user_home(user));
@@ -88,6 +90,13 @@ pub(crate) fn delete_user(draft: &mut Draft<'_>, user: UserId) -> Decision<Outco
     draft.delete(SystemSpace.user(user));
     draft.delete(SystemSpace.user_name(&record.name));
     Ok(Outcome::Done)
+}
+
+/// Deletes one step of the user's keys that have all rights. Returns true if none is left.
+fn delete_keys(draft: &mut Draft<'_>, user: UserId) -> Decision<bool> {
+    let keys = query::first_access_keys(draft.view(), user, draft.step())?;
+    keys.iter().for_each(|key| remove_key(draft, key));
+    Ok(keys.len() < draft.step())
 }
 
 pub(crate) fn create_access_key(draft: &mut Draft<'_>, key: &AccessKeyRecord) -> Decision<Outcome> {
@@ -112,7 +121,9 @@ pub(crate) fn create_key_as_admin(
         Some(rights) => iam::create_limited_key(draft, &LimitedKeyRecord { key: key.clone(), rights, expires_ms })?,
         None => create_access_key(draft, key)?,
     };
-    draft.put(SystemSpace.key_maker(&key.access_key), &KeyMakerRecord { admin: maker.to_owned() });
+    if outcome == Outcome::Done {
+        draft.put(SystemSpace.key_maker(&key.access_key), &KeyMakerRecord { admin: maker.to_owned() });
+    }
     Ok(outcome)
 }
 

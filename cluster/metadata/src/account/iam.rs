@@ -1,13 +1,14 @@
 //! IAM users, groups, roles, their policies, and limited access keys: they act for an account, with a part of its rights
 //! (docs/accounts.md).
 //! Owns: their records, changes and queries. Does not own: what a policy allows (services).
-//! Cost: a rename is linear in the keys and members that follow it, `limited_keys` in the account's keys, and an
-//! identity's policies in its groups and attached policies. For accounts without an index, see `index`.
+//! Cost: `limited_keys` is linear in the account's keys, and an identity's policies in its groups and attached policies.
+//! See also `rename`, and `index` for accounts without one.
 //! Invariant: limited keys are in a table of their own. Code that does not know limits finds none of them, and so never
 //! takes one for a key with all rights.
 
 mod index;
 mod list;
+mod rename;
 
 pub use index::{Term, attachments, find};
 pub use list::{IdentityPage, ListIdentities, list_identities, list_linked};
@@ -21,12 +22,13 @@ use crate::field::{Field, Record};
 use crate::id::UserId;
 use crate::key::{self, Key, SystemKey, SystemSpace};
 use crate::limits::{
-    BUCKET_TAGS, IAM_LINKS, IAM_POLICIES, IAM_POLICY_BYTES, IAM_POLICY_VERSIONS, IAM_USERS, IAM_VERSIONS_BYTES,
+    BUCKET_TAGS, IAM_KEYS, IAM_LINKS, IAM_POLICIES, IAM_POLICY_BYTES, IAM_POLICY_VERSIONS, IAM_USERS,
+    IAM_VERSIONS_BYTES,
 };
 use crate::object::Pairs;
 use crate::outcome::{Outcome, Refusal};
 use crate::replication::query::rows;
-use crate::view::{MetadataView, first_keys, record};
+use crate::view::{MetadataView, record};
 
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("limited key record")]
@@ -183,7 +185,9 @@ pub(crate) fn change_iam_user(
         if standing.is_some() {
             return Err(Refusal::IamUserExists.into());
         }
-        index::ensure(draft, account)?;
+        if !index::ensure(draft, account)? {
+            return Ok(Outcome::Unfinished);
+        }
         if index::count_identities(draft.view(), account)? >= IAM_USERS as u64 {
             return Err(Refusal::IamLimit { max: IAM_USERS as u64 }.into());
         }
@@ -203,7 +207,9 @@ pub(crate) fn change_iam_user(
         return Ok(Outcome::Done);
     }
     let mut user = standing.ok_or(Refusal::NoSuchIamUser)?;
-    index::ensure(draft, account)?;
+    if !index::ensure(draft, account)? {
+        return Ok(Outcome::Unfinished);
+    }
     match change {
         IamChange::Create { .. } => {}
         IamChange::SetTrust { trust } => user.kind = IamKind::Role { trust: trust.clone() },
@@ -267,7 +273,7 @@ pub(crate) fn change_iam_user(
             user.description = description.clone().unwrap_or(user.description);
             user.session_s = session_s.or(user.session_s);
             if let Some(new_name) = new_name.as_ref().filter(|new_name| *new_name != name) {
-                return rename(draft, account, user, new_name);
+                return rename::rename(draft, account, user, new_name);
             }
         }
         IamChange::Tag { set, remove } => {
@@ -279,27 +285,6 @@ pub(crate) fn change_iam_user(
         }
     }
     index::store(draft, account, name, Some(&user))?;
-    Ok(Outcome::Done)
-}
-
-fn rename(draft: &mut Draft<'_>, account: UserId, user: IamUserRecord, name: &str) -> Decision<Outcome> {
-    if draft.exists(&SystemSpace.iam_user(account, name))? {
-        return Err(Refusal::IamUserExists.into());
-    }
-    for access_key in find(draft.view(), account, Term::KeyOf(Some(&user.name)), "", usize::MAX)? {
-        let Some(key) = limited_key(draft.view(), &access_key)? else { continue };
-        index::remove_key(draft, &key)?;
-        let key = LimitedKeyRecord { rights: KeyRights::IamUser(name.to_owned()), ..key };
-        index::add_key(draft, &key)?;
-        draft.put(SystemSpace.limited_key(&access_key), &key);
-    }
-    for linked in find(draft.view(), account, Term::LinkedTo(&user.name), "", usize::MAX)? {
-        let Some(mut other) = iam_user(draft.view(), account, &linked)? else { continue };
-        other.links.iter_mut().filter(|link| **link == user.name).for_each(|link| name.clone_into(link));
-        index::store(draft, account, &linked, Some(&other))?;
-    }
-    index::store(draft, account, &user.name, None)?;
-    index::store(draft, account, name, Some(&IamUserRecord { name: name.to_owned(), ..user }))?;
     Ok(Outcome::Done)
 }
 
@@ -335,6 +320,14 @@ pub(crate) fn create_limited_key(draft: &mut Draft<'_>, limited: &LimitedKeyReco
     if query::is_key_taken(draft.view(), &key.access_key)? {
         return Err(Refusal::AccessKeyExists.into());
     }
+    if matches!(rights, KeyRights::IamUser(_)) {
+        if !index::ensure(draft, key.user)? {
+            return Ok(Outcome::Unfinished);
+        }
+        if index::count_keys(draft.view(), key.user)? >= IAM_KEYS as u64 {
+            return Err(Refusal::IamLimit { max: IAM_KEYS as u64 }.into());
+        }
+    }
     draft.put(SystemSpace.limited_key(&key.access_key), limited);
     draft.put_mark(SystemSpace.user_limited_key(key.user, &key.access_key));
     index::add_key(draft, limited)?;
@@ -362,15 +355,14 @@ pub(super) fn delete_limited_key(draft: &mut Draft<'_>, access_key: &str) -> Dec
     Ok(true)
 }
 
-/// Deletes the IAM users and limited keys of an account that is deleted.
-pub(super) fn delete_account(draft: &mut Draft<'_>, account: UserId) -> Decision<()> {
-    for access_key in limited_key_names(draft.view(), account)? {
-        delete_limited_key(draft, &access_key)?;
+/// Deletes one step of the IAM users and limited keys of an account that is deleted. Returns true if none is left.
+pub(super) fn delete_account(draft: &mut Draft<'_>, account: UserId) -> Decision<bool> {
+    let is_index_gone = index::delete(draft, account)?;
+    let mut deleted = 0;
+    for access_key in limited_key_names(draft.view(), account, draft.step())? {
+        deleted += usize::from(delete_limited_key(draft, &access_key)?);
     }
-    for key in first_keys(draft.view(), &SystemSpace.iam_users(account), usize::MAX)? {
-        draft.delete(key);
-    }
-    Ok(index::delete(draft, account)?)
+    Ok(deleted < draft.step() && draft.delete_step(&SystemSpace.iam_users(account))? && is_index_gone)
 }
 
 impl LimitedKeyRecord {
@@ -387,14 +379,14 @@ pub fn limited_key(view: &dyn MetadataView, access_key: &str) -> Result<Option<L
 /// The limited keys of an account, those of its IAM users included, by their text.
 pub fn limited_keys(view: &dyn MetadataView, account: UserId) -> Result<Vec<LimitedKeyRecord>> {
     let mut keys = Vec::new();
-    for access_key in limited_key_names(view, account)? {
+    for access_key in limited_key_names(view, account, usize::MAX)? {
         keys.extend(limited_key(view, &access_key)?);
     }
     Ok(keys)
 }
 
-fn limited_key_names(view: &dyn MetadataView, account: UserId) -> Result<Vec<String>> {
-    rows(view, &SystemSpace.user_limited_keys(account), usize::MAX, |key, _| match key {
+fn limited_key_names(view: &dyn MetadataView, account: UserId, limit: usize) -> Result<Vec<String>> {
+    rows(view, &SystemSpace.user_limited_keys(account), limit, |key, _| match key {
         Key::System(SystemKey::UserLimitedKey { access_key, .. }) => Ok(access_key),
         other => Err(key::out_of_place(&other)),
     })

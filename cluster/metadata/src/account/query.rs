@@ -9,7 +9,7 @@ use crate::account::{AccessKeyRecord, ClusterRecord, GrantRecord, KeyMakerRecord
 use crate::error::Result;
 use crate::id::{GrantId, OwnerKey, UserId};
 use crate::key::{self, Key, OwnerSpace, SystemKey, SystemSpace};
-use crate::view::{MetadataView, record};
+use crate::view::{MetadataView, first_keys, record};
 
 // Users and access keys, read from the system group.
 
@@ -55,14 +55,13 @@ pub(crate) fn is_key_taken(view: &dyn MetadataView, text: &str) -> Result<bool> 
 
 /// The access keys of a user that have all rights, by their text.
 pub fn access_keys(view: &dyn MetadataView, user: UserId) -> Result<Vec<AccessKeyRecord>> {
-    let mut names = Vec::new();
-    view.scan(SystemSpace.user_keys(user).bounds(), &mut |key, _| {
-        names.push(key::parse(key));
-        ControlFlow::Continue(())
-    })?;
-    let mut keys = Vec::with_capacity(names.len());
-    for name in names {
-        match name? {
+    first_access_keys(view, user, usize::MAX)
+}
+
+pub(super) fn first_access_keys(view: &dyn MetadataView, user: UserId, limit: usize) -> Result<Vec<AccessKeyRecord>> {
+    let mut keys = Vec::new();
+    for row in first_keys(view, &SystemSpace.user_keys(user), limit)? {
+        match key::parse(&row)? {
             Key::System(SystemKey::UserKey { access_key: name, .. }) => keys.extend(access_key(view, &name)?),
             other => return Err(key::out_of_place(&other)),
         }

@@ -9,10 +9,12 @@ use crate::command::Command;
 use crate::error::Result;
 use crate::id::{BlobId, RequestId, VersionId};
 use crate::membership::groups::VoterSets;
-use crate::view::{MetadataView, Overlay, record};
+use crate::view::{KeyRange, MetadataView, Overlay, first_keys, record};
 
 /// Changed rows at which a command begins no further item of a list. One item adds the rows of its parts at most.
 const CHANGED_ROWS_MAX: usize = 20_000;
+/// Records that a command takes from a list that has no limit, if each of them changes a few rows.
+const STEP_RECORDS: usize = 2_000;
 
 pub(crate) struct Draft<'a> {
     records: Overlay<'a>,
@@ -58,6 +60,19 @@ impl<'a> Draft<'a> {
     /// have thousands of parts.
     pub(crate) fn is_full(&self) -> bool {
         self.level >= Level(3) && self.records.changed_rows() >= CHANGED_ROWS_MAX
+    }
+
+    /// How many records of a long list the command takes. The others are left to another command.
+    pub(crate) fn step(&self) -> usize {
+        if self.level >= Level(3) { STEP_RECORDS } else { usize::MAX }
+    }
+
+    /// Deletes one step of the rows in a range. Returns true if none is left.
+    pub(crate) fn delete_step(&mut self, range: &KeyRange) -> Result<bool> {
+        let keys = first_keys(self.view(), range, self.step())?;
+        let is_all = keys.len() < self.step();
+        keys.into_iter().for_each(|key| self.delete(key));
+        Ok(is_all)
     }
 
     pub(crate) fn get<R: Record>(&self, key: &[u8]) -> Result<Option<R>> {

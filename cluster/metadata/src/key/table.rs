@@ -323,7 +323,7 @@ keys! {
         0x21 iam_user = IamUser { account: UserId, name: String },
             /// The IAM users of an account.
             iam_users(account: UserId);
-        /// `IamIndexRecord`: the account's rows in `iam_term` are complete.
+        /// `IamIndexRecord`: how far the account's rows in `iam_term` are complete.
         0x28 iam_index = IamIndex(UserId);
         /// A mark: the identity or the limited key with this name is found under the term (`account::iam::Term`).
         0x29 iam_term = IamTerm { account: UserId, term: Escaped, name: String },

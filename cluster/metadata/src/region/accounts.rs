@@ -142,10 +142,14 @@ pub(crate) fn forget_user(draft: &mut Draft<'_>, from: HomeRevision, number: Use
     let Some(known) = draft.get::<MirroredUserRecord>(&place)? else {
         return Ok(Outcome::Done);
     };
-    draft.delete(place);
-    if !draft.exists(&SystemSpace.user(known.user))? {
-        return Ok(Outcome::Done);
+    let outcome = if draft.exists(&SystemSpace.user(known.user))? { retire(draft, &known)? } else { Outcome::Done };
+    if outcome != Outcome::Unfinished {
+        draft.delete(place);
     }
+    Ok(outcome)
+}
+
+fn retire(draft: &mut Draft<'_>, known: &MirroredUserRecord) -> Decision<Outcome> {
     for key in &known.keys {
         remove_key(draft, known.user, key)?;
     }

@@ -1,11 +1,13 @@
 //! IAM index: finds the identities and limited keys of an account that refer to something, without reading the others.
 //! Owns: the terms of each record, and every write of an identity, so that the index follows.
 //! Cost: the names that are returned. An account from before format level 3, or from a backup, gets its index with its
-//! first change. That change reads the whole account, one record at a time, and so does each search until then.
-//! Invariant: while an account has an `IamIndexRecord`, its rows in `iam_term` are exactly the terms of its records.
+//! first change, `INDEXED_MAX` records in each command. Until then, each search reads the whole account.
+//! Invariant: while an account has a complete `IamIndexRecord`, its rows in `iam_term` are exactly the terms of its
+//! records. While the index is being built, keys may come and go, but no identity changes.
 
 use std::ops::ControlFlow;
 
+use bytes::Bytes;
 use onggi_storage_engine::format::Level;
 
 use super::{IamKind, IamUserRecord, KeyRights, LimitedKeyRecord, limited_key, limited_key_names};
@@ -17,11 +19,18 @@ use crate::key::{self, Key, SystemKey, SystemSpace};
 use crate::replication::query::rows;
 use crate::view::{MetadataView, first_keys, record};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
+/// Identities and keys that one command adds to a new index. An identity may have 100 KB of tags and policies.
+const INDEXED_MAX: usize = 250;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Field, Record)]
 #[record("IAM index record")]
 pub struct IamIndexRecord {
     /// Users, groups, roles and managed policies.
     pub identities: u64,
+    /// Limited keys.
+    pub keys: u64,
+    /// The stored key of the record with which building goes on. `None`: the index is complete.
+    pub unindexed_from: Option<Bytes>,
 }
 
 /// What can be searched for.
@@ -111,8 +120,15 @@ pub(super) fn count_identities(view: &dyn MetadataView, account: UserId) -> Resu
     }
 }
 
+/// Zero for an account without an index.
+pub(super) fn count_keys(view: &dyn MetadataView, account: UserId) -> Result<u64> {
+    Ok(index_of(view, account)?.map_or(0, |index| index.keys))
+}
+
+/// `None` until the index is complete.
 fn index_of(view: &dyn MetadataView, account: UserId) -> Result<Option<IamIndexRecord>> {
-    record(view, &SystemSpace.iam_index(account))
+    let index: Option<IamIndexRecord> = record(view, &SystemSpace.iam_index(account))?;
+    Ok(index.filter(|index| index.unindexed_from.is_none()))
 }
 
 /// Pairs of a term and a stored name, in the order of the names.
@@ -129,7 +145,7 @@ fn terms_of_identities(view: &dyn MetadataView, account: UserId) -> Result<Vec<(
 
 fn terms_of_keys(view: &dyn MetadataView, account: UserId) -> Result<Vec<(String, String)>> {
     let mut all = Vec::new();
-    for name in limited_key_names(view, account)? {
+    for name in limited_key_names(view, account, usize::MAX)? {
         all.extend(limited_key(view, &name)?.map(|key| (term_of_key(&key), name)));
     }
     Ok(all)
@@ -137,27 +153,53 @@ fn terms_of_keys(view: &dyn MetadataView, account: UserId) -> Result<Vec<(String
 
 // ---- changes ----
 
-/// Gives the account its index, if it has none and the format level allows it.
-pub(super) fn ensure(draft: &mut Draft<'_>, account: UserId) -> Result<()> {
-    if draft.level < Level(3) || draft.exists(&SystemSpace.iam_index(account))? {
-        return Ok(());
+/// Gives the account its index, if it has none and the format level allows it. Returns false if another command must
+/// go on with it.
+pub(super) fn ensure(draft: &mut Draft<'_>, account: UserId) -> Result<bool> {
+    if draft.level < Level(3) {
+        return Ok(true);
     }
-    // A restore leaves the rows of the index that it outdates.
-    delete(draft, account)?;
-    let identities = count_identities(draft.view(), account)?;
-    let (of_identities, of_keys) = (terms_of_identities(draft.view(), account)?, terms_of_keys(draft.view(), account)?);
-    for (term, name) in of_identities.iter().chain(&of_keys) {
-        draft.put_mark(SystemSpace.iam_term(account, term, name));
+    let standing: Option<IamIndexRecord> = draft.get(&SystemSpace.iam_index(account))?;
+    let mut index = match standing {
+        Some(index) if index.unindexed_from.is_none() => return Ok(true),
+        Some(index) => index,
+        // A restore leaves the rows of the index that it outdates.
+        None if delete(draft, account)? => IamIndexRecord::default(),
+        None => return Ok(false),
+    };
+    let rows = unindexed(draft.view(), account, index.unindexed_from.as_deref().unwrap_or_default())?;
+    for row in rows.iter().take(INDEXED_MAX) {
+        if let Key::System(SystemKey::UserLimitedKey { access_key, .. }) = key::parse(row)? {
+            let Some(limited) = limited_key(draft.view(), &access_key)? else { continue };
+            index.keys += u64::from(mark_key(draft, &limited)?);
+        } else if let Some(identity) = draft.get::<IamUserRecord>(row)? {
+            for term in terms(&identity) {
+                draft.put_mark(SystemSpace.iam_term(account, &term, &identity.name));
+            }
+            index.identities += 1;
+        }
     }
-    draft.put(SystemSpace.iam_index(account), &IamIndexRecord { identities });
-    Ok(())
+    index.unindexed_from = rows.get(INDEXED_MAX).cloned().map(Bytes::from);
+    draft.put(SystemSpace.iam_index(account), &index);
+    Ok(index.unindexed_from.is_none())
 }
 
-pub(super) fn delete(draft: &mut Draft<'_>, account: UserId) -> Result<()> {
-    for key in first_keys(draft.view(), &SystemSpace.iam_terms(account), usize::MAX)? {
-        draft.delete(key);
+/// The stored keys of the limited keys and identities from `from` on: those of one command, and one more.
+fn unindexed(view: &dyn MetadataView, account: UserId, from: &[u8]) -> Result<Vec<Vec<u8>>> {
+    let mut rows = Vec::new();
+    for range in [SystemSpace.user_limited_keys(account), SystemSpace.iam_users(account)] {
+        let wanted = INDEXED_MAX + 1 - rows.len();
+        if wanted > 0 && from < range.to.as_slice() {
+            rows.extend(first_keys(view, &range.starting_at(from.to_vec()), wanted)?);
+        }
     }
-    draft.delete_if_present(SystemSpace.iam_index(account))
+    Ok(rows)
+}
+
+/// Ends the index, and deletes one step of its rows. Returns true if none is left.
+pub(super) fn delete(draft: &mut Draft<'_>, account: UserId) -> Result<bool> {
+    draft.delete_if_present(SystemSpace.iam_index(account))?;
+    draft.delete_step(&SystemSpace.iam_terms(account))
 }
 
 /// Writes the identity with this stored name, or deletes it.
@@ -174,7 +216,7 @@ pub(super) fn store(draft: &mut Draft<'_>, account: UserId, name: &str, next: Op
         }
         if before.is_some() != next.is_some() {
             let identities = if next.is_some() { index.identities + 1 } else { index.identities.saturating_sub(1) };
-            draft.put(SystemSpace.iam_index(account), &IamIndexRecord { identities });
+            draft.put(SystemSpace.iam_index(account), &IamIndexRecord { identities, ..index });
         }
     }
     match next {
@@ -185,14 +227,33 @@ pub(super) fn store(draft: &mut Draft<'_>, account: UserId, name: &str, next: Op
 }
 
 pub(super) fn add_key(draft: &mut Draft<'_>, limited: &LimitedKeyRecord) -> Result<()> {
-    if draft.exists(&SystemSpace.iam_index(limited.key.user))? {
-        draft.put_mark(row_of_key(limited));
+    let place = SystemSpace.iam_index(limited.key.user);
+    if let Some(index) = draft.get::<IamIndexRecord>(&place)?
+        && mark_key(draft, limited)?
+    {
+        draft.put(place, &IamIndexRecord { keys: index.keys + 1, ..index });
     }
     Ok(())
 }
 
+/// Returns true if the key was not in the index yet.
+fn mark_key(draft: &mut Draft<'_>, limited: &LimitedKeyRecord) -> Result<bool> {
+    let row = row_of_key(limited);
+    let is_new = !draft.exists(&row)?;
+    draft.put_mark(row);
+    Ok(is_new)
+}
+
 pub(super) fn remove_key(draft: &mut Draft<'_>, limited: &LimitedKeyRecord) -> Result<()> {
-    draft.delete_if_present(row_of_key(limited))
+    let (row, place) = (row_of_key(limited), SystemSpace.iam_index(limited.key.user));
+    if !draft.exists(&row)? {
+        return Ok(());
+    }
+    draft.delete(row);
+    if let Some(index) = draft.get::<IamIndexRecord>(&place)? {
+        draft.put(place, &IamIndexRecord { keys: index.keys.saturating_sub(1), ..index });
+    }
+    Ok(())
 }
 
 fn row_of_key(limited: &LimitedKeyRecord) -> Vec<u8> {

@@ -4,13 +4,17 @@ use onggi_storage_engine::format::Level;
 
 use super::tests::{ANN, change, create, group, key};
 use super::{
-    GROUP, IamChange, IamPolicy, IamUpdate, KeyRights, ListIdentities, ROLE, Term, attachments, find, list_identities,
-    list_linked,
+    GROUP, IamChange, IamPolicy, IamUpdate, KeyRights, ListIdentities, ROLE, Term, attachments, find, iam_user,
+    limited_key, list_identities, list_linked,
 };
+use crate::account::query;
+use crate::command::Change;
 use crate::key::SystemSpace;
+use crate::limits::IAM_KEYS;
 use crate::outcome::{Outcome, Refusal};
 use crate::system_change::SystemChange;
 use crate::test_group::TestGroup;
+use crate::testing::access_key;
 use crate::view::{MetadataView, first_keys};
 
 /// The users lie before, between and after the other kinds.
@@ -93,6 +97,84 @@ fn the_index_follows_changes() {
     assert_eq!(super::index::count_identities(&group.records, ANN).unwrap(), 8);
     assert_eq!(group.commit_system(SystemChange::DeleteUser { user: ANN }), Outcome::Done);
     assert!(!is_indexed(&group) && first_keys(&group.records, &SystemSpace.iam_terms(ANN), 1).unwrap().is_empty());
+}
+
+fn commit_all(group: &mut TestGroup, changes: impl Iterator<Item = SystemChange>) {
+    let batch: Vec<_> = changes.map(|change| group.command(Change::System(change))).collect();
+    assert!(group.apply(&batch).iter().all(|outcome| *outcome == Outcome::Done));
+}
+
+/// Sends a change that needs several commands, and calls `between` after each but the last.
+fn in_steps(group: &mut TestGroup, change: &SystemChange, mut between: impl FnMut(&mut TestGroup)) -> Outcome {
+    assert!(Change::System(change.clone()).may_be_unfinished());
+    assert_eq!(group.commit_system(change.clone()), Outcome::Unfinished);
+    loop {
+        between(group);
+        let outcome = group.commit_system(change.clone());
+        if outcome != Outcome::Unfinished {
+            return outcome;
+        }
+    }
+}
+
+fn of_identity(name: &str, change: IamChange) -> SystemChange {
+    SystemChange::ChangeIamUser { account: ANN, name: name.to_owned(), change }
+}
+
+fn renaming(from: &str, to: &str) -> SystemChange {
+    of_identity(from, IamChange::Update(IamUpdate { name: Some(to.to_owned()), ..IamUpdate::default() }))
+}
+
+#[test]
+fn an_older_account_with_very_many_keys_is_indexed_renamed_and_deleted_in_steps() {
+    let mut group = account_at(Level(2));
+    let key_of_kim = |number: usize| key(&format!("K{number:05}"), KeyRights::IamUser("kim".to_owned()));
+    let delete_key = |name: &str| SystemChange::DeleteAccessKey { access_key: name.to_owned() };
+    commit_all(&mut group, (0..=IAM_KEYS).map(key_of_kim));
+    let full_key = |number: usize| SystemChange::CreateAccessKey { key: access_key(&format!("F{number}"), ANN) };
+    commit_all(&mut group, (0..2_500).map(full_key));
+    group.level = Level(3);
+
+    // Keys go and come on both sides of the place where the building goes on.
+    let own = |name: &str| key(name, KeyRights::Policy("{}".to_owned()));
+    let mut meanwhile = vec![delete_key("Z"), delete_key("B"), delete_key("K09999"), own("Z"), own("B")];
+    let refused = in_steps(&mut group, &key_of_kim(IAM_KEYS + 1), |group| {
+        commit_all(group, meanwhile.pop().into_iter());
+    });
+    assert_eq!(refused, Outcome::Refused(Refusal::IamLimit { max: IAM_KEYS as u64 }));
+
+    let renamed = in_steps(&mut group, &renaming("kim", "kit"), |group| {
+        for access_key in ["K00000", "K10000"] {
+            let rights = limited_key(&group.records, access_key).unwrap().unwrap().rights;
+            let KeyRights::IamUser(name) = rights else { panic!("{rights:?}") };
+            assert_eq!(iam_user(&group.records, ANN, &name).unwrap().unwrap().links, ["group/all"]);
+        }
+    });
+    assert_eq!((renamed, iam_user(&group.records, ANN, "kim").unwrap()), (Outcome::Done, None));
+    assert_eq!(found(&group, Term::KeyOf(Some("kit"))).len(), IAM_KEYS);
+    assert_eq!(super::index::count_keys(&group.records, ANN).unwrap(), IAM_KEYS as u64 + 2);
+    assert_eq!(super::index::count_identities(&group.records, ANN).unwrap(), 9);
+
+    let deleted = in_steps(&mut group, &SystemChange::DeleteUser { user: ANN }, |group| {
+        assert!(!query::user(&group.records, ANN).unwrap().unwrap().enabled);
+    });
+    assert_eq!(deleted, Outcome::Done);
+    let left = first_keys(&group.records, &SystemSpace.all(), 100).unwrap();
+    assert!(left.len() < 10, "only the cluster and root are left: {left:?}");
+}
+
+#[test]
+fn a_group_of_large_members_is_renamed_in_steps() {
+    let mut group = account_at(Level(3));
+    let member = |number: usize| {
+        let (name, document) = (format!("m{number}"), " ".repeat(20_000));
+        let policy = IamChange::PutPolicy(IamPolicy { name: "p".to_owned(), document });
+        [create(), policy, IamChange::Link { to: "group/all".to_owned() }].map(|change| of_identity(&name, change))
+    };
+    commit_all(&mut group, (0..250).flat_map(member));
+    assert_eq!(in_steps(&mut group, &renaming("group/all", "group/we"), |_| {}), Outcome::Done);
+    assert_eq!(found(&group, Term::LinkedTo("group/we")).len(), 253);
+    assert_eq!(found(&group, Term::LinkedTo("policy/p")), ["group/we"]);
 }
 
 #[test]
