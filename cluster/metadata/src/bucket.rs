@@ -3,6 +3,7 @@
 
 pub(crate) mod apply;
 pub(crate) mod draft;
+pub(crate) mod lock_check;
 pub(crate) mod name;
 pub mod query;
 pub(crate) mod removal;

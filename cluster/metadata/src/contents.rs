@@ -32,6 +32,7 @@ impl Naming {
             | BucketKey::Lifecycle
             | BucketKey::Notifications
             | BucketKey::Dropped
+            | BucketKey::LockCheck
             | BucketKey::Policy
             | BucketKey::NullVersion { .. }
             | BucketKey::LatestMarker { .. }

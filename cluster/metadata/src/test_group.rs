@@ -254,6 +254,7 @@ impl Found {
             | BucketKey::Lifecycle
             | BucketKey::Notifications
             | BucketKey::Dropped
+            | BucketKey::LockCheck
             | BucketKey::CompletedUpload { .. }
             | BucketKey::Rename { .. }
             | BucketKey::Replication(_) => {}

@@ -102,13 +102,13 @@ impl MetadataClient {
 
     /// Returns the refusal for the first bucket that cannot be deleted.
     async fn first_refusal(&self, user: UserId, with_files: bool) -> Result<Option<Removal>> {
-        let (owner, now_ms) = (user.owner_key(), self.now_ms());
+        let (owner, now_ms, level) = (user.owner_key(), self.now_ms(), self.level());
         let read = move |view: &dyn MetadataView| {
             for bucket in bucket::query::buckets(view, owner, "", None, usize::MAX)? {
                 let is_empty_drive = bucket.name.ends_with(DRIVE_SUFFIX)
                     && bucket::query::counters(view, owner, bucket.id)? == Counters::default();
                 let refusal = match with_files || is_empty_drive {
-                    true => bucket::query::keeps_bucket(view, owner, &bucket, now_ms)?,
+                    true => bucket::query::keeps_bucket(view, owner, &bucket, now_ms, level)?,
                     false => return Ok(Some(refused(Refusal::UserOwnsBuckets))),
                 };
                 if let Some(refusal) = refusal {

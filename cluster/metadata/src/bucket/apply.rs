@@ -76,6 +76,7 @@ pub(crate) fn delete(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId) -
     let name = bucket.record.name.clone();
     bucket.close(None)?;
 
+    draft.delete_if_present(space.lock_check())?;
     draft.delete(space.counters());
     draft.delete(space.lifecycle());
     draft.delete(space.notifications());

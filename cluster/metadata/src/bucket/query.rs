@@ -1,21 +1,20 @@
 //! Buckets and their names.
-//! Cost: `dropped_buckets` is linear in what it returns. With Object Lock, `keeps_bucket` reads up to
-//! `CHECKED_VERSIONS_MAX` versions, and all delete markers.
+//! Cost: `dropped_buckets` is linear in what it returns. With Object Lock, `keeps_bucket` reads all versions and delete
+//! markers.
 
 use std::ops::ControlFlow;
 
-use onggi_storage_engine::format::Record;
+use onggi_storage_engine::format::{Level, Record};
 
+use crate::bucket::lock_check::{self, Checked};
 use crate::bucket::{BucketNameRecord, BucketPolicyRecord, BucketRecord, Counters, OwnerRecord};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::id::{BucketId, OwnerKey, UserId};
 use crate::key::{self, BucketSpace, Key, OwnerSpace, SystemKey, SystemSpace};
-use crate::object::VersionRecord;
-use crate::object::lock::check_removal;
 use crate::outcome::Refusal;
 use crate::view::{MetadataView, record};
 
-/// In a bucket with Object Lock, each version is checked within one log entry.
+/// Before format level 3, all versions of a bucket with Object Lock are checked within one log entry.
 const CHECKED_VERSIONS_MAX: u64 = 100_000;
 
 /// The owner of a bucket name, read from the system group.
@@ -101,31 +100,16 @@ pub fn keeps_bucket(
     owner: OwnerKey,
     bucket: &BucketRecord,
     now_ms: u64,
+    level: Level,
 ) -> Result<Option<Refusal>> {
     if bucket.object_lock.is_none() {
         return Ok(None);
     }
-    if counters(view, owner, bucket.id)?.versions > CHECKED_VERSIONS_MAX {
+    if level < Level(3) && counters(view, owner, bucket.id)?.versions > CHECKED_VERSIONS_MAX {
         return Ok(Some(Refusal::TooManyToCheck { max: CHECKED_VERSIONS_MAX }));
     }
-    let is_locked = has_locked_version(view, BucketSpace::new(owner, bucket.id), now_ms)?;
-    Ok(is_locked.then_some(Refusal::VersionLocked))
-}
-
-fn has_locked_version(view: &dyn MetadataView, space: BucketSpace, now_ms: u64) -> Result<bool> {
-    let mut found = Ok(false);
-    for range in [space.objects(""), space.versions("")] {
-        view.scan(range.bounds(), &mut |_, value| {
-            found = VersionRecord::from_bytes(value)
-                .map(|version| check_removal(&version.lock, false, now_ms).is_err())
-                .map_err(Error::from);
-            if matches!(found, Ok(false)) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
-        if !matches!(found, Ok(false)) {
-            break;
-        }
-    }
-    found
+    let checked = lock_check::check(view, BucketSpace::new(owner, bucket.id), &[], usize::MAX, now_ms)?;
+    Ok(matches!(checked, Checked::Locked).then_some(Refusal::VersionLocked))
 }
 
 pub fn bucket_policy(view: &dyn MetadataView, owner: OwnerKey, bucket: BucketId) -> Result<Option<BucketPolicyRecord>> {

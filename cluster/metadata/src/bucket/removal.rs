@@ -1,6 +1,6 @@
 //! Dropping a bucket with all its contents: one log entry hides it, later ones delete its rows (docs/accounts.md).
-//! Owns: the check that nothing locked is deleted, and the release of exactly the bytes that deleted rows referenced.
-//! Cost: dropping a bucket with Object Lock reads its versions (`query::keeps_bucket`). Clearing is linear in its
+//! Owns: the release of exactly the bytes that deleted rows referenced.
+//! Cost: dropping a bucket with Object Lock reads its versions (`lock_check`). Clearing is linear in its
 //! limit, and ends when the draft is full.
 //! Invariant: no other command finds a dropped bucket. Parts that a copy in another bucket references stay until that
 //! copy is deleted.
@@ -11,7 +11,7 @@ use onggi_storage_engine::format::Record;
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::draft::{BucketDraft, CountersChange, signed};
-use crate::bucket::{ClearBucket, Counters, query};
+use crate::bucket::{ClearBucket, Counters};
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey, UploadId};
 use crate::key::{self, BucketKey, BucketSpace, Key, OwnerSpace, TreeKey};
@@ -34,8 +34,8 @@ pub(crate) fn drop_bucket(draft: &mut Draft<'_>, owner: OwnerKey, bucket: Bucket
     }
     let mut bucket = BucketDraft::open(draft, owner, bucket)?;
     let counters: Counters = bucket.draft.get(&space.counters())?.unwrap_or_default();
-    if let Some(refusal) = query::keeps_bucket(bucket.draft.view(), owner, &bucket.record, bucket.draft.earliest_ms)? {
-        return Err(refusal.into());
+    if !bucket.check_unlocked()? {
+        return Ok(Outcome::Unfinished);
     }
     bucket.change = CountersChange {
         objects: -signed(counters.objects),

@@ -173,7 +173,7 @@ fn of_buckets(bed: &mut Bed) {
         source::parts(view, owner, &Content::Empty);
     }
     measure! { bed, view, LINEAR:
-        bucket::query::keeps_bucket(view, owner, &locked, now_ms);
+        bucket::query::keeps_bucket(view, owner, &locked, now_ms, Level::NEWEST);
         usage::history(view, owner, now_ms, usage::DAYS);
     }
 }

@@ -58,6 +58,7 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         (bucket().lifecycle(), of_bucket(BucketKey::Lifecycle)),
         (bucket().notifications(), of_bucket(BucketKey::Notifications)),
         (bucket().dropped(), of_bucket(BucketKey::Dropped)),
+        (bucket().lock_check(), of_bucket(BucketKey::LockCheck)),
         (bucket().object(&key), of_bucket(BucketKey::Object { key: key.clone() })),
         (bucket().version(&key, version), of_bucket(BucketKey::Version { key: key.clone(), version })),
         (bucket().null_version(&key), of_bucket(BucketKey::NullVersion { key: key.clone() })),

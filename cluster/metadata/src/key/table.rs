@@ -147,6 +147,8 @@ keys! {
         0x14 notifications = Notifications;
         /// A mark: the bucket was dropped, and some of its rows are left.
         0x15 dropped = Dropped;
+        /// `LockCheckRecord`
+        0x16 lock_check = LockCheck;
         /// The latest version of a key, if it is not a delete marker.
         0x20 object = Object { key: String },
             /// The objects whose key begins with `prefix`, in key order.

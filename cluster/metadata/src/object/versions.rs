@@ -65,7 +65,7 @@ impl BucketDraft<'_, '_> {
         self.send_new(key, &mut record)?;
         self.count(&record, 1);
         self.change.objects += 1;
-        self.draft.put(self.space.object(key), &record);
+        self.put_version(self.space.object(key), &record)?;
         self.tell(event, key, Some(&record))?;
         Ok(written(&record, is_versioned)?)
     }
@@ -92,7 +92,7 @@ impl BucketDraft<'_, '_> {
         };
         self.send_new(key, &mut marker)?;
         self.count(&marker, 1);
-        self.put_other(key, &marker);
+        self.put_other(key, &marker)?;
         self.tell_deleted(true, key, Some(&marker))?;
         Ok(ObjectDeleted { version: Some(marker.version), is_null, delete_marker: true })
     }
@@ -108,9 +108,9 @@ impl BucketDraft<'_, '_> {
         self.count(record, 1);
         if is_latest && record.kind != VersionKind::DeleteMarker {
             self.change.objects += 1;
-            self.draft.put(self.space.object(key), record);
+            self.put_version(self.space.object(key), record)?;
         } else {
-            self.put_other(key, record);
+            self.put_other(key, record)?;
         }
         Ok(())
     }
@@ -153,8 +153,7 @@ impl BucketDraft<'_, '_> {
     pub(crate) fn replace_in_place(&mut self, key: &str, record: &VersionRecord) -> Result<()> {
         let stands_in_object = self.object(key)?.is_some_and(|object| object.version == record.version);
         let place = if stands_in_object { self.space.object(key) } else { self.space.version(key, record.version) };
-        self.draft.put(place, record);
-        Ok(())
+        self.put_version(place, record)
     }
 
     /// Moves the latest object from `object` to `version`. A new null version replaces the old one: there is at most
@@ -172,8 +171,7 @@ impl BucketDraft<'_, '_> {
         if new_is_null && current.is_null {
             return self.discard(&current);
         }
-        self.put_other(key, &current);
-        Ok(())
+        self.put_other(key, &current)
     }
 
     /// Makes the version before `removed` the latest one. The scan begins there, because the rows of newer versions may
@@ -189,7 +187,7 @@ impl BucketDraft<'_, '_> {
             }
             Some(object) => {
                 self.delete_other(key, &object);
-                self.draft.put(self.space.object(key), &object);
+                self.put_version(self.space.object(key), &object)?;
                 self.change.objects += 1;
                 self.forget_latest_marker(key)
             }
@@ -218,11 +216,11 @@ impl BucketDraft<'_, '_> {
         null.map(Some).ok_or_else(missing)
     }
 
-    fn put_other(&mut self, key: &str, record: &VersionRecord) {
-        self.draft.put(self.space.version(key, record.version), record);
+    fn put_other(&mut self, key: &str, record: &VersionRecord) -> Result<()> {
         if record.is_null {
             self.draft.put(self.space.null_version(key), &record.version);
         }
+        self.put_version(self.space.version(key, record.version), record)
     }
 
     fn delete_other(&mut self, key: &str, record: &VersionRecord) {
