@@ -58,6 +58,9 @@ pub enum Outcome {
     /// For one step of a rewind.
     #[tag(14)]
     Rewound(Rewound),
+    /// The same, if entries stay where they are because their paths would exceed a limit. A later pass may place them.
+    #[tag(42)]
+    RewoundPartly { step: Rewound, overlong: u64 },
     /// `sign_ins` is the number that new sign-ins get. Those with another number have ended.
     #[tag(20)]
     PasswordSet { sign_ins: u64 },

@@ -34,8 +34,29 @@ pub struct RewindPosition {
     /// Whether the current pass has changed something.
     pub has_changed: bool,
     pub cursor: Option<RewindCursor>,
-    /// For a preview: entries that will have left the folders that are removed.
+    /// For a preview: entries that will have left the folders that are removed. For a rewind: entries that the current
+    /// pass leaves where they are, because their paths would exceed a limit.
     pub leaving: u64,
+}
+
+impl RewindPosition {
+    /// Returns what a step from here adds to the counts, and where the rewind continues.
+    fn after(self, step: Rewound, overlong: u64) -> Rewinding {
+        // Entries that are lost permanently are only counted once.
+        let mut counts = if self.passes == 0 { step.counts } else { RewindCounts { lost: 0, ..step.counts } };
+        let has_changed = self.has_changed || counts.changes() > 0;
+        let (leaving, passes) = (self.leaving.saturating_add(overlong), self.passes.saturating_add(1));
+        let next = match step.next {
+            Some(cursor) => Some(Self { has_changed, cursor: Some(cursor), leaving, ..self }),
+            None if has_changed && passes < PASSES_MAX => Some(Self { passes, ..Self::default() }),
+            None => {
+                // Only the last pass knows which entries stay. The number has been through the client's cursor.
+                counts.lost += leaving.min(u64::from(u32::MAX));
+                None
+            }
+        };
+        Rewinding { counts, next }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -79,21 +100,14 @@ impl DriveService {
         let (deadline, mut at, mut counts) = (Instant::now() + CALL_TIME, from, RewindCounts::default());
         while Instant::now() < deadline {
             let rewind = Rewind { folder, to_ms, cursor: at.cursor, limit: STEP_ENTRIES };
-            let Rewound { counts: more, next } = match self.change(actor, TreeChange::Rewind(rewind)).await? {
-                Outcome::Rewound(rewound) => rewound,
+            let step = match self.change(actor, TreeChange::Rewind(rewind)).await? {
+                Outcome::Rewound(step) => at.after(step, 0),
+                Outcome::RewoundPartly { step, overlong } => at.after(step, overlong),
                 outcome => return Err(Error::unexpected(outcome)),
             };
-            // Entries that are lost permanently are only counted once.
-            counts.add(if at.passes == 0 { more } else { RewindCounts { lost: 0, ..more } });
-            at.has_changed |= more.changes() > 0;
-            at.cursor = next;
-            if next.is_none() {
-                at = RewindPosition { passes: at.passes + 1, cursor: None, ..at };
-                if !at.has_changed || at.passes >= PASSES_MAX {
-                    return Ok(Rewinding { counts, next: None });
-                }
-                at.has_changed = false;
-            }
+            counts.add(step.counts);
+            let Some(next) = step.next else { return Ok(Rewinding { counts, next: None }) };
+            at = next;
         }
         Ok(Rewinding { counts, next: Some(at) })
     }
@@ -175,5 +189,19 @@ impl DriveService {
 
     async fn release(&self, actor: &Actor, device: String, allowed_until_ms: u64) -> Result<()> {
         self.change(actor, TreeChange::ReleaseDevice { device, allowed_until_ms }).await.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_overlong_path_is_lost_only_if_the_last_pass_leaves_it() {
+        let pass = |moved| Rewound { counts: RewindCounts { moved, lost: 5, ..RewindCounts::default() }, next: None };
+        let first = RewindPosition::default().after(pass(1), 2);
+        assert_eq!(first.counts.lost, 5);
+        let last = first.next.unwrap().after(pass(0), 1);
+        assert_eq!((last.counts.lost, last.next), (1, None));
     }
 }

@@ -147,7 +147,10 @@ fn revisions(bed: &mut Bed) {
     bed.flat(TreeChange::Restore { entry, rev });
     bed.flat(TreeChange::MarkRevision { entry, rev, keep: Some(true), label: None });
     bed.flat(TreeChange::RemoveRevision { entry, rev });
+    let to_ms = bed.time_ms;
     let revs = revise(bed, "revised");
+    let cursor = Some(RewindCursor { stage: RewindStage::Contents, at: revs[bed.size - 1] - 1, until: u64::MAX });
+    bed.flat(TreeChange::Rewind(Rewind { folder: EntryId::ROOT, to_ms, cursor, limit: 1 }));
     bed.linear_in_sum("removing revisions, newest first", |bed| {
         for rev in revs.into_iter().rev() {
             bed.commit(TreeChange::RemoveRevision { entry, rev });

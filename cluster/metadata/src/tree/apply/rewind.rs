@@ -32,16 +32,31 @@ pub(crate) fn rewind(tree: &mut TreeDraft<'_, '_>, rewind: &Rewind) -> Decision<
     let cursor = rewind.cursor.unwrap_or_else(|| RewindCursor::begin(RewindStage::Trash, tree.record.seq));
     let limit = rewind.limit.clamp(1, ENTRIES_MAX) as usize;
     let page = query::rewind_page(&past(tree, rewind), since, cursor, limit)?;
-    let mut counts = RewindCounts::default();
+    let mut tally = Tally::default();
     for entry in page.entries {
-        if tree.bucket.draft.is_full() || !rewind_entry(tree, rewind, cursor.stage, entry.id, &mut counts)? {
-            counts.lost += entry.lost_before;
-            return Ok(Outcome::Rewound(Rewound { counts, next: Some(entry.cursor) }));
+        if tree.bucket.draft.is_full() || !rewind_entry(tree, rewind, cursor.stage, entry.id, &mut tally)? {
+            return Ok(tally.outcome(entry.lost_before, Some(entry.cursor)));
         }
     }
-    counts.lost += page.lost;
-    let next = page.next.or_else(|| cursor.of_next_stage(tree.record.seq));
-    Ok(Outcome::Rewound(Rewound { counts, next }))
+    Ok(tally.outcome(page.lost, page.next.or_else(|| cursor.of_next_stage(tree.record.seq))))
+}
+
+/// What a step has done so far.
+#[derive(Default)]
+struct Tally {
+    counts: RewindCounts,
+    /// See `Outcome::RewoundPartly`.
+    overlong: u64,
+}
+
+impl Tally {
+    fn outcome(self, lost: u64, next: Option<RewindCursor>) -> Outcome {
+        let step = Rewound { counts: RewindCounts { lost: self.counts.lost + lost, ..self.counts }, next };
+        match self.overlong {
+            0 => Outcome::Rewound(step),
+            overlong => Outcome::RewoundPartly { step, overlong },
+        }
+    }
 }
 
 /// Returns false if the next step must go on with this entry.
@@ -50,8 +65,9 @@ fn rewind_entry(
     rewind: &Rewind,
     stage: RewindStage,
     entry: EntryId,
-    counts: &mut RewindCounts,
+    tally: &mut Tally,
 ) -> Decision<bool> {
+    let Tally { counts, overlong } = tally;
     let Some(verdict) = past(tree, rewind).verdict(stage, entry)? else {
         return Ok(true);
     };
@@ -59,7 +75,7 @@ fn rewind_entry(
         RewindAction::Restore { .. } | RewindAction::Move => match put_back(tree, rewind, entry, counts) {
             // `place_entry` checks the paths before it changes anything, so the draft is sound after these.
             Err(Stop::Refused(Refusal::PathTooDeep | Refusal::PathTooLong)) if tree.bucket.draft.level >= Level(3) => {
-                counts.lost += 1;
+                *overlong += 1;
             }
             Err(Stop::Unfinished(rows)) => {
                 rows.into_iter().for_each(|(key, value)| tree.bucket.draft.put_stored(key, value));
@@ -85,7 +101,8 @@ fn rewind_entry(
 }
 
 fn past<'t>(tree: &'t TreeDraft<'_, '_>, rewind: &Rewind) -> Past<'t> {
-    Past { view: tree.bucket.draft.view(), space: tree.space, folder: rewind.folder, to_ms: rewind.to_ms }
+    let (view, level) = (tree.bucket.draft.view(), tree.bucket.draft.level);
+    Past { view, space: tree.space, folder: rewind.folder, to_ms: rewind.to_ms, level }
 }
 
 /// Moves an entry back to where it was, after the folders above it, so that no folder can end up inside itself.

@@ -1,9 +1,11 @@
 //! Past: where the entries of a folder were at a time, and what restores that state (docs/internals/file-tree.md).
 //! Owns: the verdict about one entry, for a rewind (`apply`) as for its preview.
-//! Cost: a verdict reads the former places, 64 at most, of each folder above the entry, and the revisions of a file
-//! since that time.
+//! Cost: a verdict reads the former places, 64 at most, of each folder above the entry, and finds the revision
+//! of a file by bisection. Before format level 3, it reads all revisions since that time.
 //! Invariant: the verdict depends on the records alone, and an entry that is as it was has none: repeating a finished
 //! rewind does nothing.
+
+use onggi_storage_engine::format::Level;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::EntryId;
@@ -16,7 +18,7 @@ use crate::tree::{EntryName, EntryRecord, FileRecord, FormerPlace, FormerPlaceRe
 use crate::view::MetadataView;
 
 /// Revisions of a file that are read at once.
-const REVISIONS: usize = 64;
+const REVISIONS: usize = 16;
 
 /// A folder at an earlier time.
 #[derive(Clone, Copy)]
@@ -25,6 +27,7 @@ pub(crate) struct Past<'v> {
     pub(crate) space: TreeSpace,
     pub(crate) folder: EntryId,
     pub(crate) to_ms: u64,
+    pub(crate) level: Level,
 }
 
 /// An entry and its current place.
@@ -198,10 +201,26 @@ impl Past<'_> {
             let page = revisions(self.view, self.space, entry, before_rev, REVISIONS)?;
             before_rev = page.last().map(|last| last.rev);
             let then = page.into_iter().find(|revision| revision.modified_ms <= self.to_ms);
-            if then.is_some() || before_rev.is_none() {
-                return Ok(then);
+            match before_rev.filter(|_| then.is_none()) {
+                None => return Ok(then),
+                Some(rev) if self.level >= Level(3) => return self.bisect_revisions(entry, rev),
+                Some(_) => {}
             }
         }
+    }
+
+    /// Like `revision_then`, among the revisions before `before_rev`. If clocks went back and their times are out of
+    /// order, it returns one from before the time whose successor is from after it.
+    fn bisect_revisions(&self, entry: EntryId, before_rev: u64) -> Result<Option<RevisionRecord>> {
+        let (mut low, mut high, mut then) = (0, before_rev, None);
+        while low < high {
+            let middle = low + (high - low) / 2;
+            match revisions(self.view, self.space, entry, Some(middle + 1), 1)?.pop() {
+                Some(later) if later.modified_ms > self.to_ms => high = later.rev,
+                earlier => (low, then) = (middle + 1, earlier),
+            }
+        }
+        Ok(then)
     }
 
     fn is_live(&self, standing: &PastEntry) -> Result<bool> {

@@ -2,6 +2,8 @@
 //! Owns: how far back the records reach. Does not own: the verdict about an entry (`past`), carrying it out (`apply`).
 //! Cost: a verdict for each row of the page (`past`).
 
+use onggi_storage_engine::format::Level;
+
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::EntryId;
 use crate::key::{TreeKey, TreeSpace};
@@ -79,7 +81,7 @@ pub fn preview(view: &dyn MetadataView, space: TreeSpace, rewind: &Rewind) -> Re
         Err(refusal) => return Ok(Err(refusal)),
     };
     let cursor = rewind.cursor.unwrap_or_else(|| RewindCursor::begin(RewindStage::Trash, tree.seq));
-    let past = Past { view, space, folder: rewind.folder, to_ms: rewind.to_ms };
+    let past = Past { view, space, folder: rewind.folder, to_ms: rewind.to_ms, level: Level::NEWEST };
     let page = rewind_page(&past, since, cursor, rewind.limit as usize)?;
     let (mut counts, mut leaving) = (RewindCounts { lost: page.lost, ..RewindCounts::default() }, 0);
     for RewindEntry { id: entry, .. } in page.entries {

@@ -2,6 +2,7 @@
 
 use crate::limits::{ENTRY_PATH_BYTES, ENTRY_PATH_NAMES, PAGE_PATH_BYTES};
 use crate::object::query::ListObjects;
+use crate::tree::command::{Rewind, RewindCursor, RewindStage};
 use crate::tree::tree_test::*;
 
 /// Returns a path of equal names.
@@ -77,6 +78,9 @@ fn a_rewind_leaves_what_would_be_too_deep_at_its_former_place() {
     let to_ms = bed.group.time_ms;
     assert_eq!(bed.try_move(&former, "f/moved"), None);
     bed.folder(&format!("f/moved/{}", chain("b", 60)));
+    let cursor = Some(RewindCursor::begin(RewindStage::Places, u64::MAX));
+    let first = bed.change(TreeChange::Rewind(Rewind { folder: bed.entry("f"), to_ms, cursor, limit: 500 }));
+    assert!(matches!(&first, Outcome::RewoundPartly { step, overlong: 1 } if step.counts.lost == 0), "{first:?}");
     let counts = bed.rewind(bed.entry("f"), to_ms, 100);
     assert!(counts.removed > 0 && counts.moved == 1, "it moves back once the new folders are gone: {counts:?}");
     assert!(bed.live().keys().all(|path| path.split('/').count() <= ENTRY_PATH_NAMES));

@@ -19,6 +19,10 @@ impl Bed {
                     counts.add(step.counts);
                     cursor = step.next;
                 }
+                Outcome::RewoundPartly { step, overlong } => {
+                    counts.add(RewindCounts { lost: step.counts.lost + overlong, ..step.counts });
+                    cursor = step.next;
+                }
                 other => panic!("{other:?}"),
             }
             self.check();
@@ -238,6 +242,22 @@ fn what_was_moved_very_often() {
         .collect();
     bed.rewind(EntryId::ROOT, times[65], 500);
     assert_eq!(bed.shown(), "66 1", "only the latest places are remembered");
+}
+
+#[test]
+fn each_of_many_revisions_is_found() {
+    let mut bed = Bed::new();
+    bed.group.level = Level::NEWEST;
+    let write = |letter: u8| {
+        bed.put("other", WriteMode::Overwrite, false, letter / 3);
+        bed.put("file", WriteMode::Overwrite, false, letter);
+        (bed.group.time_ms, bed.live())
+    };
+    let states: Vec<_> = (1..=40).map(write).collect();
+    for (to_ms, then) in states {
+        bed.rewind(EntryId::ROOT, to_ms, 500);
+        assert_eq!(bed.live(), then);
+    }
 }
 
 #[test]
