@@ -131,7 +131,7 @@ impl<'d, 'a> TreeDraft<'d, 'a> {
     }
 
     /// Adds an entry to a folder in which its name is free, with a row in the feed. `former` is the path that it had,
-    /// empty for a copy. It is `None` for a new entry, whose path the service has checked.
+    /// empty for a copy. It is `None` for a new entry.
     pub(crate) fn arrive(
         &mut self,
         route: &Route,
@@ -139,10 +139,10 @@ impl<'d, 'a> TreeDraft<'d, 'a> {
         mut record: EntryRecord,
         former: Option<PathSize>,
     ) -> Decision<Found> {
-        match former.filter(|_| self.bucket.draft.level >= Level(3)) {
-            Some(former) => self.check_paths(&record, former, PathSize::at(route, name))?,
-            None if route.depth() > DEPTH_MAX => return Err(Refusal::PathTooDeep.into()),
-            None => {}
+        if self.bucket.draft.level >= Level(3) {
+            self.check_paths(&record, former.unwrap_or_default(), PathSize::at(route, name))?;
+        } else if route.depth() > DEPTH_MAX {
+            return Err(Refusal::PathTooDeep.into());
         }
         self.raise_path_bounds(route, name, &record)?;
         self.note_change(&mut record)?;

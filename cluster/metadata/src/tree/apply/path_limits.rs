@@ -1,4 +1,5 @@
-//! Path limits: what is moved, copied or restored must leave no path beyond the limits (docs/internals/file-tree.md).
+//! Path limits: what is created, moved, copied or restored must leave no path beyond the limits
+//! (docs/internals/file-tree.md).
 //! Owns: the upper bound of the paths in each folder, and measuring a folder whose bound is missing or too high.
 //! Cost: the depth. Measuring reads `MEASURED_MAX` entries in one command, and its result is stored.
 //! Invariant: no path in a folder exceeds its bound. An entry can always take a path that is no longer than the one that

@@ -11,7 +11,7 @@ use crate::tree::query::list::trash_item;
 use crate::tree::{EntryName, EntryRecord, NameRecord, PlaceRecord, TreePath, TreeRecord};
 use crate::view::{MetadataView, record};
 
-/// Limit of folders above a new entry, the root included. Every change below writes a row for each of them.
+/// Limit of folders above a new entry, the root included, before format level 3. The limits on paths are lower.
 pub const DEPTH_MAX: usize = 128;
 /// Before format level 3, a moved folder could take its contents deeper than `DEPTH_MAX`. More than this is a cycle.
 pub(crate) const ROUTE_MAX: usize = 1 << 16;

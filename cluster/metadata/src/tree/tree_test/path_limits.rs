@@ -2,7 +2,7 @@
 
 use crate::limits::{ENTRY_PATH_BYTES, ENTRY_PATH_NAMES, PAGE_PATH_BYTES};
 use crate::object::query::ListObjects;
-use crate::tree::command::{Rewind, RewindCursor, RewindStage};
+use crate::tree::command::{Below, Rewind, RewindCursor, RewindStage};
 use crate::tree::tree_test::*;
 
 /// Returns a path of equal names.
@@ -53,6 +53,29 @@ fn moves_copies_and_restores_stop_at_the_limit_on_names() {
     assert_eq!(bed.try_untrash(trashed, Some(&too_deep)), Some(Refusal::PathTooDeep));
     assert_eq!(bed.try_untrash(trashed, Some(&fits)), None);
     assert!(bed.find("c").is_none(), "a refused change leaves no parents behind");
+    bed.check();
+}
+
+#[test]
+fn new_entries_stop_at_the_limits_wherever_their_path_begins() {
+    let mut bed = newest();
+    let author = Author { user: UserId::ROOT, device: "test".to_owned() };
+    let long = chain(&"n".repeat(255), 15);
+    for (parents, fits, exceeds, expected) in [
+        (chain("a", ENTRY_PATH_NAMES - 1), "b".to_owned(), "c/d".to_owned(), Refusal::PathTooDeep),
+        (long, format!("b/{}", "b".repeat(254)), format!("c/{}", "c".repeat(255)), Refusal::PathTooLong),
+    ] {
+        bed.folder(&parents);
+        let folder = bed.entry(&parents);
+        for (below, expected) in [(fits, None), (exceeds, Some(expected))] {
+            let change = TreeChange::CreateFolder { path: path(&below), rename: None };
+            let (below, author) = (Below { folder, seen: None, kept: None }, author.clone());
+            let create = OwnerChange::TreeBelow { below, bucket: TREE, author, quota_bytes: None, change };
+            assert_eq!(refusal(&bed.group.commit(create)), expected.as_ref());
+        }
+    }
+    let file = bed.put(&chain("a", ENTRY_PATH_NAMES + 1), WriteMode::Add, false, 1);
+    assert_eq!(refusal(&file), Some(&Refusal::PathTooDeep));
     bed.check();
 }
 
