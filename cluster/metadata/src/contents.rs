@@ -54,6 +54,7 @@ impl Naming {
             | TreeKey::Name { .. }
             | TreeKey::Place(_)
             | TreeKey::Change { .. }
+            | TreeKey::FileChange { .. }
             | TreeKey::Vacated { .. }
             | TreeKey::Session(_)
             | TreeKey::SessionPart { .. }

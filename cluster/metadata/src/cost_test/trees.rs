@@ -105,6 +105,10 @@ pub(super) fn fill(bed: &mut Bed) {
         bed.commit(TreeChange::SetDav { entry, next: DavRecord { step: 1, ..DavRecord::default() } });
         bed.commit(note_twin(number, entry));
     }
+    // The newest rows of the feed are not about files.
+    for number in 0..bed.size {
+        bed.commit(TreeChange::CreateFolder { path: path(&format!("bare/late/{number:03}")), rename: None });
+    }
 }
 
 pub(super) fn measure(bed: &mut Bed) {

@@ -94,6 +94,7 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         (tree.member(EntryId(300), UserId(9)), of_tree(TreeKey::Member { folder: EntryId(300), user: UserId(9) })),
         (tree.stood(entry, 300), of_tree(TreeKey::Stood { entry, seq: 300 })),
         (tree.dav(entry), of_tree(TreeKey::Dav(entry))),
+        (tree.file_change(7), of_tree(TreeKey::FileChange { seq: 7 })),
         (tree.path_bound(entry), of_tree(TreeKey::PathBound(entry))),
         (tree.feed_trim(), of_tree(TreeKey::FeedTrim)),
         (tree.brake(), of_tree(TreeKey::Brake)),

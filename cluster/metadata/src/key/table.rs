@@ -206,6 +206,9 @@ keys! {
             /// The revisions of a file except its head, newest first.
             revisions_of(entry: EntryId);
         0x45 change = Change { seq: u64 }, changes();
+        /// A copy of each row of the feed that is about a file, from the oldest row of this table on. A tree that
+        /// was created at format level 3 has a row at seq 0.
+        0x64 file_change = FileChange { seq: u64 };
         0x46 vacated = Vacated { parent: EntryId, folded: String };
         0x47 trash = Trash { seq: Inverted<u64> },
             /// The items of the trash, newest first.

@@ -24,6 +24,7 @@ pub(crate) struct TreeRecords {
     places: BTreeMap<EntryId, PlaceRecord>,
     revisions: BTreeMap<(EntryId, u64), RevisionRecord>,
     changes: BTreeMap<u64, ChangeRecord>,
+    file_changes: BTreeMap<u64, ChangeRecord>,
     vacated: BTreeMap<(EntryId, String), VacatedRecord>,
     trash: BTreeMap<u64, TrashRecord>,
     /// Unfinished copies, by the folder that each will be.
@@ -61,6 +62,9 @@ impl TreeRecords {
             }
             TreeKey::Change { seq } => {
                 self.changes.insert(seq, ChangeRecord::from_bytes(value).unwrap());
+            }
+            TreeKey::FileChange { seq } => {
+                self.file_changes.insert(seq, ChangeRecord::from_bytes(value).unwrap());
             }
             TreeKey::Vacated { parent, folded } => {
                 self.vacated.insert((parent, folded), VacatedRecord::from_bytes(value).unwrap());
@@ -247,12 +251,18 @@ impl TreeRecords {
                 ChangeRecord::Entry(entry) => {
                     let standing = self.entries.values().find(|standing| standing.id == *entry);
                     assert_eq!(standing.map(|standing| standing.changed_seq), Some(*seq), "row {seq} of the feed");
+                    let is_copied = self.file_changes.range(..=*seq).next().is_some()
+                        && standing.is_some_and(|standing| !standing.is_folder());
+                    assert_eq!(self.file_changes.contains_key(seq), is_copied, "the copy of row {seq} of the feed");
                 }
                 ChangeRecord::Vacated { parent, key } => {
                     let vacated = self.vacated.get(&(*parent, key.clone()));
                     assert_eq!(vacated.map(|vacated| vacated.seq), Some(*seq), "row {seq} of the feed");
                 }
             }
+        }
+        for (seq, change) in self.file_changes.range(1..) {
+            assert_eq!(self.changes.get(seq), Some(change), "a copy of a row that the feed does not have");
         }
         for vacated in self.vacated.values() {
             assert!(self.changes.contains_key(&vacated.seq), "a vacated place has its row");

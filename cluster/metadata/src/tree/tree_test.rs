@@ -31,6 +31,7 @@ mod members;
 mod mirror;
 mod model;
 mod path_limits;
+mod recent;
 mod rewind;
 mod scenarios;
 mod upload_reserves;

@@ -16,8 +16,8 @@ use crate::tree::apply::path_limits::MEASURED_MAX;
 use crate::tree::command::At;
 use crate::tree::query::{self, DEPTH_MAX};
 use crate::tree::{
-    Author, EntryKind, EntryName, EntryRecord, FolderRecord, MomentRecord, NameRecord, PathSize, PlaceRecord, Totals,
-    TreeRecord,
+    Author, ChangeRecord, EntryKind, EntryName, EntryRecord, FolderRecord, MomentRecord, NameRecord, PathSize,
+    PlaceRecord, Totals, TreeRecord,
 };
 
 pub(crate) use crate::tree::query::{Found, Route, Spot};
@@ -56,6 +56,9 @@ pub(crate) fn found(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId) ->
     draft.put(space.tree(), &record);
     let moment = MomentRecord { seq: record.seq, last_entry: record.last_entry };
     draft.put(space.moment(draft.time_ms / MomentRecord::SPAN_MS), &moment);
+    if draft.level >= Level(3) {
+        draft.put(space.file_change(0), &ChangeRecord::Entry(EntryId::ROOT));
+    }
     draft.put(space.entry(EntryId::NONE, "", true), &root);
     draft.put(space.place(EntryId::ROOT), &PlaceRecord::Live { parent: EntryId::NONE, name });
     Ok(())

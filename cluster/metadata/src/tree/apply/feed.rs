@@ -1,6 +1,7 @@
 //! Feed: the rows that tell cursors what changed.
 //! Cost: trimming reads `TRIMMED_MAX` rows at most, and passes each row of an entry once.
-//! Invariant: an entry has one row, for its own last change; a vacated place has one row, the newest.
+//! Invariant: an entry has one row, for its own last change; a vacated place has one row, the newest. From format
+//! level 3 on, the row of a file is also in `file_change`.
 
 use onggi_storage_engine::format::Level;
 
@@ -51,7 +52,14 @@ impl TreeDraft<'_, '_> {
             folder.subtree_seq = record.changed_seq;
         }
         self.bucket.draft.put(self.space.change(record.changed_seq), &ChangeRecord::Entry(record.id));
+        if self.has_file_change(record) {
+            self.bucket.draft.put(self.space.file_change(record.changed_seq), &ChangeRecord::Entry(record.id));
+        }
         Ok(())
+    }
+
+    fn has_file_change(&self, record: &EntryRecord) -> bool {
+        self.bucket.draft.level >= Level(3) && !record.is_folder()
     }
 
     /// Deletes the entry's row. An entry that arrived with a folder has none; the row at its seq names another entry
@@ -60,6 +68,9 @@ impl TreeDraft<'_, '_> {
         let key = self.space.change(record.changed_seq);
         if self.bucket.draft.get(&key)? == Some(ChangeRecord::Entry(record.id)) {
             self.bucket.draft.delete(key);
+            if self.has_file_change(record) {
+                self.bucket.draft.delete(self.space.file_change(record.changed_seq));
+            }
         }
         Ok(())
     }

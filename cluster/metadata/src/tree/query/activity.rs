@@ -1,5 +1,7 @@
 //! Activity: the feed read backwards, as what last happened to each entry below a folder.
 //! Cost: the depth for each row of the page. If few rows are about the folder, a page reads up to `ROWS_MAX`.
+//! Recent files have their own rows, so folders and deleted files cost nothing. Files elsewhere or in a deleted folder,
+//! and the feed from before format level 3, cost `ROWS_PER_FILE_MAX` for each file that is asked for.
 //! Invariant: it names nothing that was never in the folder, and nothing that was deleted for good.
 
 use std::ops::ControlFlow;
@@ -17,6 +19,8 @@ use crate::view::{MetadataView, Metered};
 
 /// Rows of the feed that are read at once.
 const BATCH_MAX: usize = 1_000;
+/// Rows that a page of recent files reads for each that it may return.
+const ROWS_PER_FILE_MAX: usize = 10;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
@@ -60,11 +64,13 @@ pub fn activity(view: &dyn MetadataView, space: TreeSpace, wanted: Activity) -> 
     let (mut found, mut last, mut seen) = (Vec::new(), None, 0_usize);
     // Usually every row counts, and one more tells whether there is another page.
     let mut batch = wanted.limit.min(BATCH_MAX) + 1;
+    let rows_max = if wanted.files_only { wanted.limit.saturating_mul(ROWS_PER_FILE_MAX) } else { ROWS_MAX };
+    let rows_before = if wanted.files_only { file_rows_before } else { feed_rows_before };
     loop {
         let rows = rows_before(view, space, last.unwrap_or(wanted.before), batch)?;
         let is_end = rows.len() < batch;
         for (seq, row) in rows {
-            if found.len() == wanted.limit || seen == ROWS_MAX || view.is_spent() {
+            if found.len() == wanted.limit || seen == rows_max.min(ROWS_MAX) || view.is_spent() {
                 return Ok((found, last));
             }
             (last, seen) = (Some(seq), seen + 1);
@@ -81,10 +87,30 @@ pub fn activity(view: &dyn MetadataView, space: TreeSpace, wanted: Activity) -> 
     }
 }
 
+type Rows = Vec<(u64, ChangeRecord)>;
+
 /// Rows of the feed, newest first.
-fn rows_before(view: &dyn MetadataView, space: TreeSpace, seq: u64, limit: usize) -> Result<Vec<(u64, ChangeRecord)>> {
+fn feed_rows_before(view: &dyn MetadataView, space: TreeSpace, seq: u64, limit: usize) -> Result<Rows> {
+    last_rows(view, &space.change(0), &space.change(seq), limit)
+}
+
+/// The same without most of the rows that are not about files. Below the oldest row in `file_change`, the feed may
+/// have files from before format level 3.
+fn file_rows_before(view: &dyn MetadataView, space: TreeSpace, seq: u64, limit: usize) -> Result<Rows> {
+    let mut rows = last_rows(view, &space.file_change(0), &space.file_change(seq), limit)?;
+    let oldest = rows.last().map_or(seq, |(seq, _)| *seq);
+    if oldest == 0 {
+        rows.pop();
+    } else if rows.len() < limit {
+        let older = feed_rows_before(view, space, oldest, limit - rows.len())?;
+        rows.extend(older);
+    }
+    Ok(rows)
+}
+
+fn last_rows(view: &dyn MetadataView, from: &[u8], to: &[u8], limit: usize) -> Result<Rows> {
     let mut rows = Vec::new();
-    view.scan_reverse(&space.change(0)[..]..&space.change(seq)[..], &mut |key, value| {
+    view.scan_reverse(from..to, &mut |key, value| {
         rows.push(feed_row(key, value));
         if rows.len() == limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;

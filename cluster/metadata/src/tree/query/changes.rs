@@ -105,7 +105,7 @@ fn take_row(feed: &mut Cursor<'_>) -> Result<Option<(u64, ChangeRecord)>> {
 
 pub(super) fn feed_row(key: &[u8], value: &[u8]) -> Result<(u64, ChangeRecord)> {
     match tree_key(key)? {
-        TreeKey::Change { seq } => Ok((seq, ChangeRecord::from_bytes(value)?)),
+        TreeKey::Change { seq } | TreeKey::FileChange { seq } => Ok((seq, ChangeRecord::from_bytes(value)?)),
         other => Err(Error::new(ErrorKind::Corrupt, format!("unexpected key in the feed: {other:?}"))),
     }
 }

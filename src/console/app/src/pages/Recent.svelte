@@ -7,7 +7,7 @@
   import { t } from '../words/words'
 
   const FILES = 100
-  const REQUESTS_MAX = 10
+  const REQUESTS_MAX = 100
 
   const found = new Found(async (signal) => {
     const entries: Entry[] = []
