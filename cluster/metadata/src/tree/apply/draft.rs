@@ -3,6 +3,8 @@
 //! the end.
 //! Does not own: the feed's rows (`feed`), or what each change means (its own file).
 
+use std::cell::Cell;
+
 use onggi_storage_engine::format::Level;
 
 use crate::apply::{Decision, Draft};
@@ -29,6 +31,8 @@ pub(crate) struct TreeDraft<'d, 'a> {
     pub(crate) author: Author,
     /// Entries that the command may still measure (`path_limits`).
     pub(super) measurable: usize,
+    /// See `query::Past::recalled`.
+    pub(super) recalled: Cell<usize>,
     before: TreeRecord,
 }
 
@@ -71,7 +75,8 @@ impl<'d, 'a> TreeDraft<'d, 'a> {
             return Err(Refusal::WrongBucketKind.into());
         }
         let (space, record) = (TreeSpace(bucket.space), bucket.tree()?);
-        Ok(Self { bucket, space, before: record.clone(), record, author: author.clone(), measurable: MEASURED_MAX })
+        let (author, recalled) = (author.clone(), Cell::new(0));
+        Ok(Self { bucket, space, before: record.clone(), record, author, measurable: MEASURED_MAX, recalled })
     }
 
     /// Settles counters and quota. Reserved bytes count as used.

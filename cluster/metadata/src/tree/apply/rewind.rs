@@ -2,8 +2,8 @@
 //! Owns: carrying out the verdict about each entry. Nothing is lost: removed entries go to the trash, replaced contents
 //! become revisions.
 //! Does not own: the verdict (`query::tree::past`), the loop over all steps (the caller).
-//! Cost: `ENTRIES_MAX` verdicts at most (`query::past`). A step ends early when the draft is full, or a folder is still
-//! being measured (`path_limits`).
+//! Cost: `ENTRIES_MAX` verdicts at most (`query::past`). A step ends early when they were costly, the draft is full, or
+//! a folder is still being measured (`path_limits`).
 
 use onggi_storage_engine::format::Level;
 
@@ -33,8 +33,9 @@ pub(crate) fn rewind(tree: &mut TreeDraft<'_, '_>, rewind: &Rewind) -> Decision<
     let limit = rewind.limit.clamp(1, ENTRIES_MAX) as usize;
     let page = query::rewind_page(&past(tree, rewind), since, cursor, limit)?;
     let mut tally = Tally::default();
-    for entry in page.entries {
-        if tree.bucket.draft.is_full() || !rewind_entry(tree, rewind, cursor.stage, entry.id, &mut tally)? {
+    for (done, entry) in page.entries.into_iter().enumerate() {
+        let is_over = tree.bucket.draft.is_full() || (done > 0 && past(tree, rewind).is_spent());
+        if is_over || !rewind_entry(tree, rewind, cursor.stage, entry.id, &mut tally)? {
             return Ok(tally.outcome(entry.lost_before, Some(entry.cursor)));
         }
     }
@@ -102,7 +103,7 @@ fn rewind_entry(
 
 fn past<'t>(tree: &'t TreeDraft<'_, '_>, rewind: &Rewind) -> Past<'t> {
     let (view, level) = (tree.bucket.draft.view(), tree.bucket.draft.level);
-    Past { view, space: tree.space, folder: rewind.folder, to_ms: rewind.to_ms, level }
+    Past { view, space: tree.space, folder: rewind.folder, to_ms: rewind.to_ms, level, recalled: &tree.recalled }
 }
 
 /// Moves an entry back to where it was, after the folders above it, so that no folder can end up inside itself.

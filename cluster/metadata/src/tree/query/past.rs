@@ -5,6 +5,8 @@
 //! Invariant: the verdict depends on the records alone, and an entry that is as it was has none: repeating a finished
 //! rewind does nothing.
 
+use std::cell::Cell;
+
 use onggi_storage_engine::format::Level;
 
 use crate::error::{Error, ErrorKind, Result};
@@ -19,6 +21,8 @@ use crate::view::MetadataView;
 
 /// Revisions of a file that are read at once.
 const REVISIONS: usize = 16;
+/// Present and former places after which a step of a rewind begins no further verdict.
+const RECALLED_MAX: usize = 20_000;
 
 /// A folder at an earlier time.
 #[derive(Clone, Copy)]
@@ -28,6 +32,8 @@ pub(crate) struct Past<'v> {
     pub(crate) folder: EntryId,
     pub(crate) to_ms: u64,
     pub(crate) level: Level,
+    /// Places that the step has looked at so far.
+    pub(crate) recalled: &'v Cell<usize>,
 }
 
 /// An entry and its current place.
@@ -92,6 +98,12 @@ impl RewindAction {
 }
 
 impl Past<'_> {
+    /// Whether the rest is left to another step. Counting entries is not enough: each folder above one may have been
+    /// moved many times.
+    pub(crate) fn is_spent(&self) -> bool {
+        self.level >= Level(3) && self.recalled.get() >= RECALLED_MAX
+    }
+
     /// Returns the work of a stage on an entry, if there is any.
     pub(crate) fn verdict(&self, stage: RewindStage, entry: EntryId) -> Result<Option<RewindAction>> {
         if entry == self.folder || entry == EntryId::ROOT {
@@ -164,6 +176,7 @@ impl Past<'_> {
             return Ok(Then::Absent);
         }
         let known = stood(self.view, self.space, standing.record.id)?;
+        self.recalled.set(self.recalled.get() + 1 + known.len());
         let since = known.into_iter().map(|(_, stood)| stood).find(|stood| stood.until_ms > self.to_ms);
         Ok(match since.map(|stood| stood.place) {
             Some(FormerPlace::Folder { parent, name }) => Then::At(FolderPlace { parent, name }),

@@ -1,6 +1,8 @@
 //! Rewind: the rows that a rewind checks, page by page, and a preview of what it would do.
 //! Owns: how far back the records reach. Does not own: the verdict about an entry (`past`), carrying it out (`apply`).
-//! Cost: a verdict for each row of the page (`past`).
+//! Cost: a verdict for each row of the page, which ends early if they are costly (`past`).
+
+use std::cell::Cell;
 
 use onggi_storage_engine::format::Level;
 
@@ -81,10 +83,15 @@ pub fn preview(view: &dyn MetadataView, space: TreeSpace, rewind: &Rewind) -> Re
         Err(refusal) => return Ok(Err(refusal)),
     };
     let cursor = rewind.cursor.unwrap_or_else(|| RewindCursor::begin(RewindStage::Trash, tree.seq));
-    let past = Past { view, space, folder: rewind.folder, to_ms: rewind.to_ms, level: Level::NEWEST };
+    let recalled = &Cell::new(0);
+    let past = Past { view, space, folder: rewind.folder, to_ms: rewind.to_ms, level: Level::NEWEST, recalled };
     let page = rewind_page(&past, since, cursor, rewind.limit as usize)?;
     let (mut counts, mut leaving) = (RewindCounts { lost: page.lost, ..RewindCounts::default() }, 0);
-    for RewindEntry { id: entry, .. } in page.entries {
+    for (done, RewindEntry { id: entry, cursor, lost_before }) in page.entries.into_iter().enumerate() {
+        if done > 0 && past.is_spent() {
+            let lost = counts.lost - page.lost + lost_before;
+            return Ok(Ok(Preview { counts: RewindCounts { lost, ..counts }, leaving, next: Some(cursor) }));
+        }
         let mut verdicts = vec![past.verdict(cursor.stage, entry)?];
         if cursor.stage == RewindStage::Trash {
             // An entry in the trash has no row in the feed, by which the later stage would find it.
@@ -175,6 +182,10 @@ pub(crate) fn rewind_page(past: &Past<'_>, since: Since, cursor: RewindCursor, l
                 found.lost += u64::from(is_lost(past, since, parent, &key)?);
             }
             ChangeRecord::Vacated { .. } => {}
+        }
+        if past.is_spent() {
+            found.next = Some(RewindCursor { at: seq, ..cursor });
+            break;
         }
     }
     Ok(found)

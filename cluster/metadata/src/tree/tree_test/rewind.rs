@@ -1,7 +1,7 @@
 //! Rewind: a drive can be brought back, step by step, to its state at any time, and forward again.
 
 use crate::outcome::RewindCounts;
-use crate::tree::command::Rewind;
+use crate::tree::command::{Rewind, RewindCursor, RewindStage};
 use crate::tree::tree_test::*;
 use crate::tree::{MomentRecord, query};
 
@@ -258,6 +258,37 @@ fn each_of_many_revisions_is_found() {
         bed.rewind(EntryId::ROOT, to_ms, 500);
         assert_eq!(bed.live(), then);
     }
+}
+
+#[test]
+fn a_step_below_folders_that_were_often_moved_ends_early() {
+    let mut bed = Bed::new();
+    bed.group.level = Level::NEWEST;
+    bed.folder("a");
+    for _ in 0..5 {
+        for _ in 0..32 {
+            bed.move_to("a", "b");
+            bed.move_to("b", "a");
+        }
+        bed.move_to("a", "b/a");
+        bed.move_to("b", "a");
+    }
+    let write = |bed: &mut Bed, letter| {
+        for number in 0..70 {
+            bed.put(&format!("a/a/a/a/a/a/{number}"), WriteMode::Overwrite, false, letter);
+        }
+    };
+    write(&mut bed, 1);
+    let (to_ms, then) = (bed.group.time_ms, bed.live());
+    write(&mut bed, 2);
+    let cursor = Some(RewindCursor::begin(RewindStage::Contents, u64::MAX));
+    let rewind = Rewind { folder: EntryId::ROOT, to_ms, cursor, limit: 500 };
+    let preview = query::preview(&bed.group.records, space(), &rewind).unwrap().unwrap();
+    let Outcome::Rewound(step) = bed.change(TreeChange::Rewind(rewind)) else { panic!("no step") };
+    assert!(step.next.is_some() && (1..70).contains(&step.counts.reset), "{step:?}");
+    assert_eq!((preview.counts, preview.next), (step.counts, step.next));
+    assert_eq!(bed.rewind(EntryId::ROOT, to_ms, 500).reset, 70 - step.counts.reset);
+    assert_eq!(bed.live(), then);
 }
 
 #[test]
