@@ -1,8 +1,8 @@
 //! IAM users, groups, roles, their policies, and limited access keys: they act for an account, with a part of its rights
 //! (docs/accounts.md).
 //! Owns: their records, changes and queries. Does not own: what a policy allows (services).
-//! Cost: `limited_keys` is linear in the account's keys, and an identity's policies in its groups and attached policies.
-//! See also `rename`, and `index` for accounts without one.
+//! Cost: `limited_keys` is linear in the account's keys, and an identity's policies in its groups and attached
+//! policies. See also `rename`, and `index` for accounts without one.
 //! Invariant: limited keys are in a table of their own. Code that does not know limits finds none of them, and so never
 //! takes one for a key with all rights.
 
