@@ -87,8 +87,9 @@ fn read(path: &Path) -> Result<Option<KeyPair>> {
     let Some(text) = private_file::read(path).with_context(|| format!("cannot read {}", path.display()))? else {
         return Ok(None);
     };
-    let value =
-        |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')).map(str::to_string);
+    let value = |name: &str| {
+        text.lines().find_map(|line| line.trim().strip_prefix(name)?.strip_prefix('=')).map(str::to_string)
+    };
     parse(value(ACCESS_KEY_VARIABLE), value(SECRET_KEY_VARIABLE)).with_context(|| format!("in {}", path.display()))
 }
 

@@ -218,8 +218,8 @@ fn read_file(inputs: &Inputs) -> Result<Vec<Assignment>, String> {
         None if Path::new(DEFAULT_FILE).exists() => Path::new(DEFAULT_FILE),
         None => return Ok(Vec::new()),
     };
-    let text = std::fs::read_to_string(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    source::of_file(path, &text)
+    let bytes = std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+    source::of_saved_file(path, &bytes)
 }
 
 /// Suggests the known key that is most similar to an unknown one.

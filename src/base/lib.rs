@@ -10,3 +10,4 @@ pub mod outside;
 pub mod percent;
 pub mod private_file;
 pub mod proxies;
+pub mod text;

@@ -24,6 +24,8 @@ use rustls::{ClientConfig, RootCertStore};
 use serde_json::Value;
 use tokio::time::timeout;
 
+use crate::text;
+
 /// From the start of the connection to the end of the response.
 pub const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 const ANSWER_BYTES_MAX: usize = 1 << 20;
@@ -38,7 +40,8 @@ pub fn client_tls(authority: Option<&Path>) -> anyhow::Result<ClientConfig> {
     // Unreadable certificates of the system are skipped. If one of them is needed, the handshake fails.
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     if let Some(authority) = authority {
-        let certificates = CertificateDer::pem_file_iter(authority).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+        let pem = text::read_pem_file(authority).with_context(|| format!("cannot read {}", authority.display()))?;
+        let certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
         roots.add_parsable_certificates(
             certificates.with_context(|| format!("{} is not a valid PEM file", authority.display()))?,
         );
@@ -105,6 +108,7 @@ pub fn quoted(text: &str) -> String {
 
 /// Reads a secret that is alone in its file, however an editor has saved it. Each use reads it again, so it can change.
 pub async fn read_secret(path: &Path) -> Result<String, String> {
-    let text = tokio::fs::read_to_string(path).await.map_err(|error| format!("read {}: {error}", path.display()))?;
-    Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
+    let bytes = tokio::fs::read(path).await.map_err(|error| format!("read {}: {error}", path.display()))?;
+    let secret = text::read(&bytes).map_err(|why| format!("read {}: {why}", path.display()))?;
+    Ok(secret.trim().to_owned())
 }

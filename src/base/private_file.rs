@@ -68,7 +68,10 @@ pub fn read(path: &Path) -> io::Result<Option<String>> {
             format!("{} can be read by others (mode {:03o}): run `chmod 600` on it", path.display(), mode & 0o777),
         ));
     }
-    fs::read_to_string(path).map(Some)
+    let bytes = fs::read(path)?;
+    // A file that the disk has filled with zeros is returned, so that the caller reports it as damaged.
+    let text = crate::text::read(&bytes).or_else(|why| String::from_utf8(bytes).map_err(|_| why))?;
+    Ok(Some(text))
 }
 
 #[cfg(test)]

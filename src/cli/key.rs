@@ -1,17 +1,21 @@
 //! `onggi admin key`: manages the access keys of users.
 
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use clap::Subcommand;
 use onggi_admin::message::{CreateKey, CreatedKey, ExistingKey, Key, Keys, RateLimitKind, UpdateKey};
 use onggi_base::percent::segment;
+use onggi_base::text;
 use onggi_client::https::AdminClient;
 use onggi_client::output;
 use time::macros::format_description;
 use time::{Date, Duration, OffsetDateTime};
 
 use crate::cli::limit;
+
+const SECRET_LINE_BYTES_MAX: u64 = 4096;
 
 #[derive(Debug, Subcommand)]
 pub enum KeyCommand {
@@ -109,19 +113,19 @@ pub async fn run(client: &AdminClient, command: KeyCommand, json: bool) -> Resul
     }
 }
 
-/// Returns the document as text. Editors of some systems put a byte order mark in front.
 fn read_secret(access_key: String) -> Result<ExistingKey> {
-    let mut line = String::new();
-    std::io::stdin().read_line(&mut line).context("cannot read the secret key from standard input")?;
-    Ok(ExistingKey { access_key, secret_key: line.trim_start_matches('\u{feff}').trim().to_owned() })
+    let line = text::first_line(std::io::stdin().lock(), SECRET_LINE_BYTES_MAX);
+    let line = line.context("cannot read the secret key from standard input")?;
+    Ok(ExistingKey { access_key, secret_key: line.trim().to_owned() })
 }
 
 fn read_policy(file: &Path) -> Result<String> {
-    let text = match file.as_os_str() == "-" {
-        true => std::io::read_to_string(std::io::stdin()).context("cannot read the policy from standard input")?,
-        false => std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?,
-    };
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    if file.as_os_str() != "-" {
+        return text::read_file(file).with_context(|| format!("cannot read {}", file.display()));
+    }
+    let mut bytes = Vec::new();
+    std::io::stdin().read_to_end(&mut bytes).context("cannot read the policy from standard input")?;
+    text::read(&bytes).context("cannot read the policy from standard input")
 }
 
 /// Parses a time from now or a date, and returns it in milliseconds since 1970.

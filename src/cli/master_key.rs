@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
 use onggi_admin::message::{ChangeMasterKey, ClusterStatus, MasterKeyState};
-use onggi_base::private_file;
+use onggi_base::{private_file, text};
 use onggi_client::https::AdminClient;
 use onggi_client::output;
 use onggi_cluster::metadata::secret_box::MASTER_KEY_BYTES;
@@ -70,9 +70,8 @@ fn key_in(file: &Path) -> Result<String> {
         private_file::create(file, &format!("{}\n", hex::encode(key)))
             .with_context(|| format!("write {}", file.display()))?;
     }
-    let bytes = std::fs::read(file).with_context(|| format!("read {}", file.display()))?;
-    // Editors and shells add byte order marks, and some write UTF-16.
-    let text: String = bytes.into_iter().filter(u8::is_ascii_graphic).map(char::from).collect();
+    let saved = text::read_file(file).with_context(|| format!("read {}", file.display()))?;
+    let text: String = text::plain(&saved).split_whitespace().collect();
     let is_key = text.len() == 2 * MASTER_KEY_BYTES && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     ensure!(is_key, "{} must have 64 hex digits, and nothing else (`openssl rand -hex 32` makes them)", file.display());
     Ok(text)

@@ -3,9 +3,10 @@
 //! Owns: hiding the input, and restoring the terminal afterwards, even after Ctrl-C.
 
 use std::fs::File;
-use std::io::{BufRead, IsTerminal, Read, Write};
+use std::io::{IsTerminal, Read, Write};
 
 use anyhow::{Context, Result, ensure};
+use onggi_base::text::first_line;
 use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcsetattr};
 
 /// Longest line that a Linux terminal accepts; longer than any password.
@@ -37,11 +38,10 @@ fn piped(from_stdin: bool) -> Result<Option<String>> {
     if !from_stdin || stdin.is_terminal() {
         return Ok(None);
     }
-    let mut line = String::new();
-    stdin.lock().take(BYTES_MAX as u64).read_line(&mut line).context("cannot read the password from standard input")?;
-    let password = line.trim_end_matches(['\r', '\n']);
+    let password =
+        first_line(stdin.lock(), BYTES_MAX as u64).context("cannot read the password from standard input")?;
     ensure!(!password.is_empty(), "--password-stdin: the first line of standard input is empty");
-    Ok(Some(password.to_owned()))
+    Ok(Some(password))
 }
 
 /// Asks at the terminal, even if standard input is redirected.

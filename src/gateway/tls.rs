@@ -12,6 +12,7 @@ use std::time::{Duration, SystemTime};
 use std::{fmt, io};
 
 use anyhow::{Context, Result};
+use onggi_base::text::read_pem_file;
 use onggi_region_api::RegionApi;
 use onggi_regions::RegionCaller;
 use parking_lot::RwLock;
@@ -178,16 +179,21 @@ fn read_time(reader: BERReader<'_, '_>) -> ASN1Result<OffsetDateTime> {
 }
 
 fn read_chain(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
-    let chain: Vec<_> = CertificateDer::pem_file_iter(path)
-        .and_then(Iterator::collect)
+    let pem =
+        read_pem_file(path).with_context(|| format!("`tls.certificate`: {} cannot be read as PEM", path.display()))?;
+    let chain = CertificateDer::pem_slice_iter(pem.as_bytes())
+        .collect::<Result<Vec<_>, _>>()
         .with_context(|| format!("`tls.certificate`: {} cannot be read as PEM", path.display()))?;
     anyhow::ensure!(!chain.is_empty(), "`tls.certificate`: {} contains no certificate", path.display());
     Ok(chain)
 }
 
 fn read_private_key(path: &Path) -> Result<PrivateKeyDer<'static>> {
-    PrivateKeyDer::from_pem_file(path)
-        .with_context(|| format!("`tls.private_key`: {} cannot be read as a PEM private key", path.display()))
+    let unreadable = || format!("`tls.private_key`: {} cannot be read as a PEM private key", path.display());
+    let pem = read_pem_file(path).with_context(unreadable)?;
+    let is_encrypted = pem.contains("BEGIN ENCRYPTED") || pem.contains("4,ENCRYPTED");
+    anyhow::ensure!(!is_encrypted, "{}: it has a passphrase, which `openssl pkey` removes", unreadable());
+    PrivateKeyDer::from_pem_slice(pem.as_bytes()).with_context(unreadable)
 }
 
 impl ResolvesServerCert for Certificates {

@@ -422,7 +422,7 @@ pub fn check(config: &Config) -> Result<()> {
         ("traces.token_file", &config.traces.token_file),
     ];
     for (setting, path) in secrets.iter().filter_map(|(setting, path)| Some((setting, path.as_ref()?))) {
-        std::fs::read(path).with_context(|| format!("`{setting}`: cannot read {}", path.display()))?;
+        onggi_base::text::read_file(path).with_context(|| format!("`{setting}`: cannot read {}", path.display()))?;
     }
     options::services(config).map(drop)
 }

@@ -438,6 +438,8 @@ async fn policies_that_are_not_taken() {
     assert_eq!(set(&bucket, "{".to_owned()).await, refused(400, "MalformedPolicy"));
     assert_eq!(set(&bucket, String::new()).await, refused(400, "MalformedPolicy"), "only a deletion removes a policy");
     assert_eq!(set(&bucket, one("*", "s3:PutBucketPolicy")).await, refused(501, "NotImplemented"));
+    let pasted = format!("\u{feff}\u{a0}{}", one("*", "s3:PutBucketPolicy").replace('"', "”"));
+    assert_eq!(set(&bucket, pasted).await, refused(501, "NotImplemented"), "a pasted policy is understood");
     assert_eq!(set(&bucket, one("000000999999", "s3:GetObject")).await, refused(400, "MalformedPolicy"));
     let renamed = format!("arn:aws:iam::{}:user/nobody", other_account().await);
     assert_eq!(set(&bucket, one(&renamed, "s3:GetObject")).await, refused(400, "MalformedPolicy"));

@@ -214,10 +214,15 @@ impl<T: Setting> Setting for Vec<T> {
 }
 
 const DURATION_UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
+const DURATION_WORDS: [(&str, u64); 4] =
+    [("day", 86_400_000), ("hour", 3_600_000), ("minute", 60_000), ("second", 1_000)];
 
 impl Setting for Duration {
     fn parse(text: &str) -> Result<Self, String> {
-        parse_with_unit(text, &DURATION_UNITS)
+        // `M` may mean months.
+        let text = if text.ends_with('M') { text.to_owned() } else { text.to_ascii_lowercase() };
+        parse_with_unit(&text, &DURATION_UNITS)
+            .or_else(|| parse_with_unit(text.strip_suffix('s').unwrap_or(&text), &DURATION_WORDS))
             .map(Duration::from_millis)
             .ok_or_else(|| "expected a whole number with a unit (ms, s, m, h, d), like `30s`".into())
     }
@@ -294,6 +299,14 @@ fn text_with_unit(value: u64, units: &[(&str, u64)]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn durations_as_people_write_them() {
+        for text in ["7D", "7 days", "168 Hours"] {
+            assert_eq!(Duration::parse(text), Duration::parse("7d"), "{text}");
+        }
+        assert!(Duration::parse("6M").is_err());
+    }
 
     fn comes_back<T: Setting + PartialEq + std::fmt::Debug>(text: &str, value: T) {
         assert_eq!(T::parse(text).as_ref(), Ok(&value));

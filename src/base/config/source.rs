@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use crate::config::edit_distance;
 use crate::config::section::Key;
+use crate::text;
 
 /// Read from the working directory, if it exists and no other file is named.
 pub const DEFAULT_FILE: &str = "onggi.toml";
@@ -54,6 +55,21 @@ pub struct Assignment {
     pub source: Source,
 }
 
+/// Like `of_file`, however an editor has saved the file.
+pub fn of_saved_file(path: &Path, bytes: &[u8]) -> Result<Vec<Assignment>, String> {
+    let parse = |saved: &str| of_file(path, saved).or_else(|_| of_file(path, &text::straightened(saved)));
+    match text::read(bytes) {
+        Ok(saved) => parse(&saved),
+        Err(why) => {
+            // The encoding of comments does not matter.
+            let is_whole =
+                |all: &Vec<Assignment>| all.iter().all(|one| !one.text.contains(char::REPLACEMENT_CHARACTER));
+            let assignments = parse(&String::from_utf8_lossy(bytes)).ok().filter(is_whole);
+            assignments.ok_or_else(|| format!("cannot read {}: {why}", path.display()))
+        }
+    }
+}
+
 /// Returns all values of a configuration file, or a message if the text is not valid TOML or a value has a wrong type.
 pub fn of_file(path: &Path, text: &str) -> Result<Vec<Assignment>, String> {
     let table: toml::Table = toml::from_str(text).map_err(|error| format!("{}: {error}", path.display()))?;
@@ -74,7 +90,7 @@ pub fn of_file(path: &Path, text: &str) -> Result<Vec<Assignment>, String> {
 fn assignment(file: &Path, path: String, value: &toml::Value) -> Result<Assignment, String> {
     let text = scalar(value)
         .ok_or_else(|| format!("`{path}` in {}: expected a string, number, boolean or list", file.display()))?;
-    Ok(Assignment { path, text, source: Source::File(file.to_path_buf()) })
+    Ok(Assignment { path: path.to_ascii_lowercase(), text, source: Source::File(file.to_path_buf()) })
 }
 
 fn scalar(value: &toml::Value) -> Option<String> {
@@ -128,4 +144,19 @@ fn is_service_link(variable: &str) -> bool {
         || variable.contains("_SERVICE_PORT")
         || variable.ends_with("_PORT")
         || variable.contains("_PORT_")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_read_as_editors_save_it() {
+        let read = |bytes: &[u8]| of_saved_file(Path::new("onggi.toml"), bytes);
+        let plain = read(b"[drive]\na = '7d'").unwrap();
+        let utf16: Vec<u8> = "\u{feff}[Drive]\r\na\u{a0}= “7d”".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert_eq!(read(&utf16).unwrap(), plain);
+        assert_eq!(read(b"# caf\xe9\n[drive]\na = '7d'").unwrap(), plain);
+        assert!(read(b"[drive]\na = 'caf\xe9'").unwrap_err().contains("line 2 is not UTF-8"));
+    }
 }

@@ -4,6 +4,7 @@
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use onggi_base::http::xml_writer::XmlWriter;
+use onggi_base::text;
 use onggi_cluster::metadata::bucket::{BucketSetting, Ownership, PublicAccessBlock};
 use onggi_services::Services;
 
@@ -148,7 +149,10 @@ pub async fn put_bucket_policy(services: &Services, request: Request) -> Result<
     let bucket = request.bucket()?.clone();
     // Content-MD5 and checksum are optional, because MinIO's `mc anonymous set` sends neither.
     let document = request.body.into_document(&request.headers, DocumentProof::IfSent).await?;
-    let document = String::from_utf8(document.into()).map_err(|_| ErrorCode::MalformedPolicy)?;
+    let unreadable = |why: text::Unreadable| {
+        S3Error::with_message(ErrorCode::MalformedPolicy, format!("The policy cannot be read: {why}"))
+    };
+    let document = text::straightened(&text::decode(&document).map_err(unreadable)?);
     if document.is_empty() {
         // The setting would remove the policy.
         return Err(ErrorCode::MalformedPolicy.into());
@@ -172,6 +176,7 @@ pub async fn get_bucket_policy_status(services: &Services, request: Request) -> 
 
 #[cfg(test)]
 mod tests {
+    use onggi_base::text;
     use onggi_cluster::metadata::bucket::{Ownership, PublicAccessBlock};
 
     use crate::bucket::access::{

@@ -10,6 +10,7 @@ use sessions::ROLE_SECONDS;
 pub use sessions::SESSION_SECONDS;
 
 use http::StatusCode;
+use onggi_base::text::straightened;
 use onggi_cluster::metadata::account::iam::{
     BUILT_IN_POLICY, GROUP, IamChange, IamKind, IamPolicy, IamUpdate, KeyRights, MANAGED_POLICY, ROLE, built_in_policy,
 };
@@ -226,12 +227,12 @@ impl Call {
         let changed = match self.verb.as_str() {
             "CreateUser" => return self.create(services, caller).await.map(Some),
             "UpdateUser" | "UpdateUserDescription" => IamChange::Update(self.update()?),
-            "UpdateAssumeUserPolicy" => IamChange::SetTrust { trust: self.required("PolicyDocument")?.to_owned() },
+            "UpdateAssumeUserPolicy" => IamChange::SetTrust { trust: straightened(self.required("PolicyDocument")?) },
             "DeleteUser" => IamChange::Delete,
             "TagUser" => IamChange::Tag { set: self.tags()?, remove: Vec::new() },
             "UntagUser" => IamChange::Tag { set: Pairs::new(), remove: self.list("TagKeys.member.", "") },
             "PutUserPolicy" => {
-                let document = self.required("PolicyDocument")?.to_owned();
+                let document = straightened(self.required("PolicyDocument")?);
                 IamChange::PutPolicy(IamPolicy { name: self.name("PolicyName", 128)?.to_owned(), document })
             }
             "DeleteUserPolicy" => IamChange::DeletePolicy { policy: self.name("PolicyName", 128)?.to_owned() },
@@ -241,7 +242,7 @@ impl Call {
             "RemoveUserFromGroup" => IamChange::Unlink { from: format!("{GROUP}{}", self.name("GroupName", 128)?) },
             "CreateUserVersion" => {
                 let is_default = self.form.get("SetAsDefault") == Some("true");
-                IamChange::AddVersion { document: self.required("PolicyDocument")?.to_owned(), is_default }
+                IamChange::AddVersion { document: straightened(self.required("PolicyDocument")?), is_default }
             }
             "SetDefaultUserVersion" => IamChange::SetDefaultVersion { version: self.required("VersionId")?.to_owned() },
             "DeleteUserVersion" => IamChange::DeletePolicy { policy: self.required("VersionId")?.to_owned() },
@@ -336,12 +337,14 @@ impl Call {
         let mut policies = Vec::new();
         let kind = match self.subject {
             Subject::User => IamKind::User,
-            Subject::Role => IamKind::Role { trust: self.required("AssumeRolePolicyDocument")?.to_owned() },
+            Subject::Role => IamKind::Role { trust: straightened(self.required("AssumeRolePolicyDocument")?) },
             Subject::Group => IamKind::Group,
             Subject::Policy => {
                 let version = "v1".to_owned();
-                policies
-                    .push(IamPolicy { name: version.clone(), document: self.required("PolicyDocument")?.to_owned() });
+                policies.push(IamPolicy {
+                    name: version.clone(),
+                    document: straightened(self.required("PolicyDocument")?),
+                });
                 IamKind::ManagedPolicy { version }
             }
         };

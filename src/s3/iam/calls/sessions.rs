@@ -153,7 +153,7 @@ impl Call {
 
     /// Returns the policy and the time of a session.
     async fn terms(&self, services: &Services, seconds_max: u32) -> Result<SessionTerms> {
-        let policy = self.form.get("Policy").filter(|policy| !policy.is_empty()).map(str::to_owned);
+        let policy = self.form.get("Policy").filter(|policy| !policy.is_empty()).map(onggi_base::text::straightened);
         if let Some(policy) = &policy {
             if policy.len() > SESSION_POLICY_BYTES_MAX {
                 return Err(too_large(format!("The policy of a session can have {SESSION_POLICY_BYTES_MAX} bytes")));

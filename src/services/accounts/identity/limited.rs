@@ -141,7 +141,7 @@ impl KeyTerms {
             None if !has_reach && expires_ms.is_none() => Ok(None),
             None if !has_reach => Ok(Some(Self { policy: ALL_RIGHTS.to_owned(), expires_ms })),
             None => Ok(Some(Self { policy: reach.to_policy(), expires_ms })),
-            Some(policy) => Ok(Some(Self { policy, expires_ms })),
+            Some(policy) => Ok(Some(Self { policy: onggi_base::text::straightened(&policy), expires_ms })),
         }
     }
 }
