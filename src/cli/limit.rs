@@ -2,9 +2,10 @@
 
 use anyhow::Result;
 use clap::Args;
-use onggi_admin::message::{RateLimit, RateLimitKind, RateLimits, SetRateLimit};
+use onggi_admin::message::{RateLimit, RateLimitKind, RateLimits, SetRateLimit, Users};
 use onggi_client::https::AdminClient;
 use onggi_client::output;
+use onggi_services::accounts::user_name;
 
 use crate::cli::user::{Quota, parse_quota};
 
@@ -37,7 +38,12 @@ fn parse_size(text: &str) -> Result<Rate, String> {
     Ok(Rate(if let Quota::Bytes(bytes) = parse_quota(text)? { Some(bytes) } else { None }))
 }
 
-pub async fn set(client: &AdminClient, kind: RateLimitKind, name: String, rates: Rates, json: bool) -> Result<()> {
+pub async fn set(client: &AdminClient, kind: RateLimitKind, mut name: String, rates: Rates, json: bool) -> Result<()> {
+    if kind == RateLimitKind::User {
+        // The rate that is not given stays, and is listed under the user's exact name.
+        let all: Users = client.get("/users").await?;
+        name = user_name::choose(all.users, &name, |user| user.name.as_str()).map_or(name, |user| user.name);
+    }
     let RateLimits { limits } = client.get(PATH).await?;
     let before = limits.iter().find(|limit| limit.kind == kind && limit.name == name);
     let requests_per_second = rates.requests.map_or(before.and_then(|limit| limit.requests_per_second), |rate| rate.0);

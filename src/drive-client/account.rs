@@ -10,7 +10,7 @@ use onggi_client::https::{authority, working_data_dir};
 use onggi_client::{output, password};
 use serde_json::Value;
 
-use super::client::{DriveClient, SignIn, whole};
+use super::client::{DriveClient, SignIn, Tokens, whole};
 
 #[derive(Debug, Args)]
 pub struct LoginArguments {
@@ -70,7 +70,14 @@ pub async fn login(home: &Path, arguments: LoginArguments, json: bool) -> Result
         let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
         bail!("{}", answer["error_description"].as_str().unwrap_or("the server refused the sign-in"));
     }
-    client.keep(serde_json::from_slice(&body).context("the server's response contains no token")?)?;
+    let tokens = || serde_json::from_slice::<Tokens>(&body).context("the server's response contains no token");
+    client.keep(tokens()?)?;
+    // Synced folders remember their user, so the name is kept as the server spells it.
+    let account: Value = client.json(Method::GET, "/account", HeaderMap::new(), Bytes::new()).await?;
+    let user = account["user"].as_str().unwrap_or(&user);
+    if user != client.user() {
+        DriveClient::new(home, SignIn { user: user.to_owned(), ..client.sign_in() })?.keep(tokens()?)?;
+    }
     output::done(json, &format!("signed in as {user}"))
 }
 

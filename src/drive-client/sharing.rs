@@ -2,6 +2,8 @@
 
 use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
+use onggi_services::accounts::user_name;
+use onggi_services::drive::name::folded;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -181,7 +183,13 @@ pub async fn root_of(client: &DriveClient, folder: &str) -> Result<String> {
     let folders = shared_with_me(client).await?;
     let is_named =
         |shared: &&SharedFolder| shared.root == folder || format!("{}/{}", shared.owner, shared.name) == folder;
-    let named: Vec<&SharedFolder> = folders.iter().filter(is_named).collect();
+    let (owner, name) = folder.split_once('/').unwrap_or_default();
+    let is_alike =
+        |shared: &&SharedFolder| user_name::is_same(&shared.owner, owner) && folded(&shared.name) == folded(name);
+    let mut named: Vec<&SharedFolder> = folders.iter().filter(is_named).collect();
+    if named.is_empty() {
+        named = folders.iter().filter(is_alike).collect();
+    }
     match named[..] {
         [one] => Ok(one.root.clone()),
         [] => bail!("no folder or file `{folder}` is shared with you: run `onggi drive shared` to list what is"),

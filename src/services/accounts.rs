@@ -15,6 +15,7 @@ mod password;
 mod sign_in;
 pub mod single_sign_on;
 mod token;
+pub mod user_name;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -98,7 +99,7 @@ impl AccountService {
     async fn account_by_name(&self, name: &str) -> Result<Option<Account>> {
         let name = name.to_owned();
         let account = self.metadata.read_system(move |view| {
-            let Some(user) = account::query::user_by_name(view, &name)? else { return Ok(None) };
+            let Some(user) = user_name::find_among_all(view, &name)? else { return Ok(None) };
             let password = account::query::password(view, user.id)?;
             Ok(Some(Account { user, password }))
         });

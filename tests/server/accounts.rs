@@ -59,6 +59,19 @@ async fn a_sign_in_lives_from_refresh_to_refresh() {
 }
 
 #[tokio::test]
+async fn a_user_name_is_the_same_in_any_case() {
+    let node = Node::start(&[]);
+    create_user(&node, "ana");
+    create_user(&node, "Ben");
+    let access = sign_in(&node, "Ana ", PASSWORD).await.text_of("access_token");
+    let post = async |path: &str, body| call(&node, Proof::Bearer(&access), Method::POST, path, Some(body)).await;
+    post("/files/create_folder", json!({ "path": "/Team" })).await;
+    let shared = post("/members/set", json!({ "path": "/Team", "user": "ben", "role": "viewer" })).await;
+    assert_eq!(shared.text_of("user"), "Ben");
+    assert!(!node.admin(&["user", "create", "ANA"]).status.success());
+}
+
+#[tokio::test]
 async fn wrong_requests_for_tokens_are_told_apart() {
     let node = Node::start(&[]);
     create_user(&node, "ana");

@@ -20,12 +20,16 @@ pub async fn list(State(api): State<AdminApi>) -> Result<Json<RateLimits>> {
 }
 
 pub async fn set(State(api): State<AdminApi>, body: Bytes) -> Result<Json<RateLimit>> {
-    let SetRateLimit { kind, name, requests_per_second, bytes_per_second } = wire::parse(&body)?;
+    let SetRateLimit { kind, mut name, requests_per_second, bytes_per_second } = wire::parse(&body)?;
     if requests_per_second == Some(0) || bytes_per_second.is_some_and(|bytes| bytes < BYTES_PER_SECOND_MIN) {
         return Err(AdminError::invalid("a limit must allow at least 1 request and 1 kB per second".into()));
     }
     let subject = match kind {
-        RateLimitKind::User => RateSubject::User(api.services.identity.user_by_name(&name).await?.id),
+        RateLimitKind::User => {
+            let user = api.services.identity.user_by_name(&name).await?;
+            name = user.name;
+            RateSubject::User(user.id)
+        }
         RateLimitKind::Key => RateSubject::AccessKey(name.clone()),
         RateLimitKind::Bucket => {
             if BucketName::parse(&name)?.is_of_drive() {

@@ -4,6 +4,7 @@ use axum::extract::{Path, Query, State};
 use axum::{Extension, Json};
 use bytes::Bytes;
 use http::StatusCode;
+use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::names::check_user_name;
 use serde::Deserialize;
 
@@ -18,6 +19,7 @@ use onggi_services::{Principal, Secret};
 
 pub async fn create_user(State(api): State<AdminApi>, body: Bytes) -> Result<Json<User>> {
     let CreateUser { name, admin, quota_bytes, password } = wire::parse(&body)?;
+    let name = name.trim().to_owned();
     check_user_name(&name).map_err(AdminError::invalid)?;
     let password = password.map(Secret::new);
     if let Some(password) = &password {
@@ -65,7 +67,7 @@ pub async fn delete_user(
 ) -> Result<StatusCode> {
     let user = api.services.identity.user_by_name(&name).await?.id;
     if with_files {
-        check_other(&principal, &name)?;
+        check_other(&principal, user)?;
     }
     api.services.identity.delete_user(user, with_files).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -79,7 +81,11 @@ pub async fn hand_over(
     body: Bytes,
 ) -> Result<Json<Handover>> {
     let HandOver { to } = wire::parse(&body)?;
-    check_other(&principal, &name)?;
+    // A handover that has ended has deleted its user.
+    match api.services.identity.user_by_name(&name).await {
+        Err(onggi_services::Error::Refused(_)) => {}
+        user => check_other(&principal, user?.id)?,
+    }
     let now = api.services.handovers.hand_over(&name, &to).await?;
     let (done, problem) = match now.end {
         None => (false, None),
@@ -91,8 +97,8 @@ pub async fn hand_over(
 }
 
 /// Prevents admins from deleting the account that they are signed in with.
-fn check_other(principal: &Principal, name: &str) -> Result<()> {
-    match principal.name == name {
+fn check_other(principal: &Principal, user: UserId) -> Result<()> {
+    match principal.user == user {
         true => Err(AdminError::conflict("you are signed in as this user: another admin can delete it with its files")),
         false => Ok(()),
     }

@@ -32,7 +32,7 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::TreePath;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_services::Error;
-use onggi_services::accounts::AccountError;
+use onggi_services::accounts::{AccountError, user_name};
 use onggi_services::drive::actor::Actor;
 use onggi_services::drive::entries::Entry;
 use onggi_services::drive::name::NameRule;
@@ -174,7 +174,9 @@ impl Place {
             address.split('/').filter(|part| !part.is_empty()).map(decode).collect::<std::result::Result<Vec<_>, _>>();
         let parts = parts.map_err(|_| DriveError::invalid("the address is not UTF-8"))?;
         let (base, names) = match &parts.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-            ["remote.php", "dav", "files" | "uploads" | "trashbin" | "versions", owner, ..] if *owner != user => {
+            ["remote.php", "dav", "files" | "uploads" | "trashbin" | "versions", owner, ..]
+                if !user_name::is_same(owner, user) =>
+            {
                 return Err(forbidden("this address is of another user"));
             }
             ["remote.php", "dav", "files", _, ..] => parts.split_at(4),

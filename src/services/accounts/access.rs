@@ -12,7 +12,7 @@ use onggi_storage_engine::env::spawn;
 
 use crate::access::standing;
 use crate::accounts::token::{Token, TokenKind, same};
-use crate::accounts::{Account, AccountError, AccountService, CONSOLE_LIFE, Result, ms};
+use crate::accounts::{Account, AccountError, AccountService, CONSOLE_LIFE, Result, ms, user_name};
 use crate::{Error, Principal, fresh};
 
 /// Precision of the last use of a grant: its record changes at most once in this time.
@@ -48,7 +48,7 @@ impl AccountService {
         let (token, caller) = self.counted(found, address)?;
         match proof {
             Proof::Bearer(_) => {}
-            Proof::Basic { user, .. } if user == caller.principal.name => {}
+            Proof::Basic { user, .. } if user_name::is_same(user, &caller.principal.name) => {}
             Proof::Basic { .. } => return self.counted(Err(AccountError::InvalidToken), address),
             Proof::Console { csrf, .. } => check_csrf(&token, csrf)?,
         }

@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use crate::accounts::user_name;
+
 const CELLS: usize = 1 << 15;
 
 /// Wrong passwords per user name: 10, then one in 30 seconds.
@@ -49,7 +51,7 @@ impl Failures {
 
     /// Call this before checking a password. The error is the time to wait.
     pub fn begin(&self, user: &str, address: IpAddr, now: Instant) -> Result<Attempt<'_>, Duration> {
-        let (user, address) = (self.cell_of(user), self.cell_of(&network(address)));
+        let (user, address) = (self.cell_of(&user_name::key(user)), self.cell_of(&network(address)));
         take(&self.addresses, address, OF_ADDRESS, self.elapsed_ms(now))?;
         if let Err(wait) = take(&self.users, user, OF_USER, self.elapsed_ms(now)) {
             give_back(&self.addresses, address, OF_ADDRESS);
@@ -124,6 +126,7 @@ mod tests {
             assert_eq!(fail(&failures, "ann", attempt, now), None);
         }
         assert_eq!(fail(&failures, "ann", 20, now), Some(Duration::from_secs(30)));
+        assert_eq!(fail(&failures, " Ann", 20, now), Some(Duration::from_secs(30)), "in another spelling");
         assert_eq!(fail(&failures, "bob", 20, now), None, "somebody else");
         assert_eq!(fail(&failures, "ann", 20, now + Duration::from_secs(30)), None);
         assert_eq!(fail(&failures, "ann", 20, now + Duration::from_secs(45)), Some(Duration::from_secs(15)));

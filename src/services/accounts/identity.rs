@@ -15,7 +15,7 @@ use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::view::MetadataView;
 
 use crate::access::principal::{Principal, Secret};
-use crate::accounts::{self, AccountError, AccountService, Caller};
+use crate::accounts::{self, AccountError, AccountService, Caller, user_name};
 use crate::drive::drive_bucket::DriveKeys;
 use crate::error::{Error, Result};
 use crate::fresh::{self, KeyPair};
@@ -133,10 +133,19 @@ impl IdentityService {
 
     pub async fn create_user(&self, user: NewUser) -> Result<UserId> {
         let NewUser { name, admin, quota_bytes } = user;
+        if self.is_respelling(&name).await? {
+            return Err(Error::Refused(Refusal::UserExists));
+        }
         match self.commit(SystemChange::CreateUser { name, admin, quota_bytes }).await? {
             Outcome::UserCreated { user } => Ok(user),
             outcome => Err(Error::unexpected(outcome)),
         }
+    }
+
+    /// Returns whether another user has this name in another case. Of two that are created at once, neither sees the other.
+    pub(super) async fn is_respelling(&self, name: &str) -> Result<bool> {
+        let name = name.to_owned();
+        self.metadata.read_system(move |view| user_name::is_respelling(view, &name)).await
     }
 
     pub async fn users(&self) -> Result<Vec<UserRecord>> {
@@ -148,9 +157,10 @@ impl IdentityService {
         user.ok_or(Error::Refused(Refusal::NoSuchUser))
     }
 
+    /// Takes the name as people type it.
     pub async fn user_by_name(&self, name: &str) -> Result<UserRecord> {
         let name = name.to_owned();
-        let user = self.metadata.read_system(move |view| account::query::user_by_name(view, &name)).await?;
+        let user = self.metadata.read_system(move |view| user_name::find(view, &name)).await?;
         user.ok_or(Error::Refused(Refusal::NoSuchUser))
     }
 

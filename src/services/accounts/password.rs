@@ -46,7 +46,7 @@ pub fn check_password(user: &str, password: &Secret) -> Result<()> {
     if text.len() > BYTES_MAX {
         return refuse(format!("the password must have at most {BYTES_MAX} bytes"));
     }
-    if text.to_lowercase() == user.to_lowercase() {
+    if super::user_name::is_same(text, user) {
         return refuse("the password must not be the user name".into());
     }
     Ok(())

@@ -65,7 +65,7 @@ impl AccountService {
             ..proven.grant(&refresh, GrantKind::SignIn { rotates: true }, &sign_in, now_ms)
         };
         self.commit(user, OwnerChange::CreateGrant { grant: record }).await?;
-        self.audit_sign_in(&sign_in, "password");
+        self.audit_sign_in(&proven, &sign_in, "password");
         Ok(Tokens { user, access: access.into_text(), refresh: Some(refresh.into_text()) })
     }
 
@@ -112,7 +112,7 @@ impl AccountService {
             ..proven.grant(&cookie, GrantKind::Console, sign_in, now_ms)
         };
         self.commit(proven.user.id, OwnerChange::CreateGrant { grant: record }).await?;
-        self.audit_sign_in(sign_in, "console");
+        self.audit_sign_in(&proven, sign_in, "console");
         Ok(ConsoleSession { user: proven.user, csrf: cookie.csrf(), cookie: cookie.into_text() })
     }
 
@@ -132,7 +132,7 @@ impl AccountService {
             ..proven.grant(&code, GrantKind::Code(terms), sign_in, now_ms)
         };
         self.commit(proven.user.id, OwnerChange::CreateGrant { grant: record }).await?;
-        self.audit_sign_in(sign_in, "authorize client");
+        self.audit_sign_in(&proven, sign_in, "authorize client");
         Ok(code.into_text())
     }
 
@@ -182,8 +182,8 @@ impl AccountService {
         Ok(known.filter(|_| is_right).map(|(user, password)| VerifiedUser { user, password }))
     }
 
-    fn audit_sign_in(&self, sign_in: &SignIn, action: &'static str) {
-        let (user, address, client) = (&sign_in.user, sign_in.address, sign_in.client.escape_debug());
+    fn audit_sign_in(&self, proven: &VerifiedUser, sign_in: &SignIn, action: &'static str) {
+        let (user, address, client) = (&proven.user.name, sign_in.address, sign_in.client.escape_debug());
         tracing::info!(target: "onggi::audit", %user, %address, %client, action, "signed in");
     }
 }

@@ -278,7 +278,14 @@ impl SingleSignOn {
         let (config, subject) = (&self.options.config, self.subject_of(claims)?);
         let name = match self.person_of(claims).await? {
             Some(person) => self.identity.user(person.user).await?.name,
-            None => new_name(claims, &config.user_claim)?,
+            None => {
+                let name = new_name(claims, &config.user_claim)?;
+                // To the provider, another spelling may be another person, who must not adopt the user.
+                if self.identity.is_respelling(&name).await? {
+                    return Err(name_taken(&name));
+                }
+                name
+            }
         };
         self.metadata.require_level(Level(2)).await?;
         let change = PersonChange::Vouched {
@@ -293,9 +300,7 @@ impl SingleSignOn {
         match self.commit(change).await {
             Ok(Outcome::UserCreated { user }) => self.enabled(user).await,
             Ok(outcome) => Err(Error::unexpected(outcome).into()),
-            Err(Error::Refused(Refusal::UserExists)) => {
-                Err(Refused::NotAdmitted(format!("somebody else has the name {name} here: ask an operator")))
-            }
+            Err(Error::Refused(Refusal::UserExists)) => Err(name_taken(&name)),
             Err(error) => Err(error.into()),
         }
     }
@@ -312,6 +317,10 @@ impl SingleSignOn {
     async fn commit(&self, change: PersonChange) -> Result<Outcome, Error> {
         self.identity.commit(SystemChange::ChangePerson(change)).await
     }
+}
+
+fn name_taken(name: &str) -> Refused {
+    Refused::NotAdmitted(format!("somebody else has the name {name} here: ask an operator"))
 }
 
 fn new_name(claims: &Claims, claim: &str) -> Result<String, Refused> {

@@ -198,7 +198,7 @@ impl ShareService {
 
     async fn user(&self, name: &str) -> Result<UserRecord> {
         let name = name.to_owned();
-        let user = self.metadata.read_system(move |view| account::query::user_by_name(view, &name)).await?;
+        let user = self.metadata.read_system(move |view| crate::accounts::user_name::find(view, &name)).await?;
         Ok(user.ok_or(Error::Refused(Refusal::NoSuchUser))?)
     }
 }

@@ -1,0 +1,57 @@
+//! User names as people type them: case, the form of accents, and spaces around the name do not count.
+//! Users whose names differ only in these may exist from earlier versions. Each is found by its exact name.
+
+use onggi_cluster::metadata::account::{UserRecord, query};
+use onggi_cluster::metadata::view::MetadataView;
+
+use crate::drive::name::folded;
+
+/// Returns what all spellings of a name have in common.
+pub(super) fn key(typed: &str) -> String {
+    if typed.is_ascii() { typed.trim().to_ascii_lowercase() } else { folded(onggi_base::text::plain(typed).trim()) }
+}
+
+pub fn is_same(one: &str, other: &str) -> bool {
+    one == other || key(one) == key(other)
+}
+
+/// Returns the item with exactly this name, or else the only one with another spelling of it.
+pub fn choose<T>(items: Vec<T>, typed: &str, name_of: fn(&T) -> &str) -> Option<T> {
+    let wanted = key(typed);
+    let mut alike: Vec<T> = items.into_iter().filter(|item| key(name_of(item)) == wanted).collect();
+    if alike.len() > 1 {
+        alike.retain(|item| name_of(item) == typed.trim());
+    }
+    alike.pop()
+}
+
+/// Reads all users, unless the name is exact.
+pub(crate) fn find(view: &dyn MetadataView, typed: &str) -> onggi_cluster::Result<Option<UserRecord>> {
+    match query::user_by_name(view, typed)? {
+        Some(user) => Ok(Some(user)),
+        None => find_among_all(view, typed),
+    }
+}
+
+/// Like `find`, but takes as long whether the user exists or not.
+pub(super) fn find_among_all(view: &dyn MetadataView, typed: &str) -> onggi_cluster::Result<Option<UserRecord>> {
+    Ok(choose(query::users(view)?, typed, |user| user.name.as_str()))
+}
+
+/// Returns whether a new user of this name would differ from another one only in spelling.
+pub(super) fn is_respelling(view: &dyn MetadataView, name: &str) -> onggi_cluster::Result<bool> {
+    let wanted = key(name);
+    Ok(query::user_by_name(view, name)?.is_none() && query::users(view)?.iter().any(|user| key(&user.name) == wanted))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_exact_name_wins_and_a_doubtful_one_finds_nobody() {
+        let found = |typed: &str| choose(vec!["ana", "Ana", "Ben", "zoë"], typed, |name| *name);
+        assert_eq!(["ana", " Ana ", "ANA"].map(found), [Some("ana"), Some("Ana"), None]);
+        assert_eq!(["ben\u{a0}", "ZOE\u{308}", "zoe"].map(found), [Some("Ben"), Some("zoë"), None]);
+    }
+}
