@@ -1,4 +1,4 @@
-//! The modification time and the executable bit of local files, which are stored with them in the drive.
+//! The modification time and the permissions of local files, as far as the drive stores them.
 
 use std::fs::{File, Metadata, Permissions};
 use std::io::{self, ErrorKind};
@@ -20,6 +20,26 @@ pub fn set_executable(file: &File, executable: Option<bool>) -> io::Result<()> {
         Some(true) => found.mode() | ((found.mode() & 0o444) >> 2),
         Some(false) => found.mode() & !0o111,
     };
+    set_mode(file, mode)
+}
+
+pub fn is_private(found: &Metadata) -> bool {
+    found.mode() & 0o044 == 0
+}
+
+/// Takes all rights from the group and from others. Nothing gives them back but the user.
+pub fn make_private(file: &File) -> io::Result<()> {
+    let found = file.metadata()?;
+    if is_private(&found) { Ok(()) } else { set_mode(file, found.mode() & !0o077) }
+}
+
+pub fn set_writable(file: &File, is_writable: bool) -> io::Result<()> {
+    let before = file.metadata()?.mode();
+    let mode = if is_writable { before | 0o200 } else { before & !0o222 };
+    if mode == before { Ok(()) } else { set_mode(file, mode) }
+}
+
+fn set_mode(file: &File, mode: u32) -> io::Result<()> {
     match file.set_permissions(Permissions::from_mode(mode)) {
         // Some file systems have no permissions.
         Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::Unsupported) => Ok(()),

@@ -138,6 +138,11 @@ impl DriveClient {
         self.json(Method::POST, path, headers, body).await
     }
 
+    /// Like `call`, but not relative to a shared folder.
+    pub async fn call_outside<T: DeserializeOwned>(&self, path: &str, argument: &impl Serialize) -> Result<T> {
+        self.call(&format!("{}{path}", self.endpoint), argument).await
+    }
+
     pub async fn json<T: DeserializeOwned>(
         &self,
         method: Method,
@@ -316,6 +321,8 @@ pub struct File {
     pub client_modified: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub executable: Option<bool>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub private: bool,
     pub content_hash: Option<String>,
 }
 
@@ -350,6 +357,8 @@ pub struct Revision {
     pub client_modified: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub executable: Option<bool>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub private: bool,
     pub content_hash: Option<String>,
     pub author: String,
     pub device: String,

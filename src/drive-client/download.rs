@@ -23,7 +23,7 @@ use rustix::io::Errno;
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
-use super::attributes::set_executable;
+use super::attributes::{make_private, set_executable};
 use super::client::{DriveClient, Entry, File, NoAnswer, Revision, Revisions};
 use super::entries;
 use super::hashed_file::HashedFile;
@@ -107,8 +107,8 @@ async fn revision(client: &DriveClient, file: File, rev: String) -> Result<File>
     let Some(found) = revisions.entries.into_iter().find(|revision| revision.rev == rev) else {
         bail!("{rev} is not one of the last 100 revisions of {}", file.path);
     };
-    let Revision { rev, size, modified, client_modified, executable, content_hash, .. } = found;
-    Ok(File { id: file.id, path: file.path, rev, size, modified, client_modified, executable, content_hash })
+    let Revision { rev, size, modified, client_modified, executable, private, content_hash, .. } = found;
+    Ok(File { id: file.id, path: file.path, rev, size, modified, client_modified, executable, private, content_hash })
 }
 
 /// Returns the local path of an entry, which is always inside `to`.
@@ -161,6 +161,9 @@ async fn fetch(
     if let Some(existing) = existing.filter(|existing| overwrite && existing.is_file()) {
         std::fs::set_permissions(&part, existing.permissions())?;
     }
+    if file.private {
+        make_private(&opened)?;
+    }
     set_executable(&opened, file.executable)?;
     place(&part, local, overwrite)
 }
@@ -198,11 +201,19 @@ pub struct Wanted {
     pub bytes: u64,
     /// Content hash. Unknown for files that were uploaded in parts through S3.
     pub hash: Option<String>,
+    /// Others must not read it, not even while it arrives.
+    pub private: bool,
 }
 
 impl From<&File> for Wanted {
     fn from(file: &File) -> Self {
-        Self { id: file.id.clone(), rev: file.rev.clone(), bytes: file.size, hash: file.content_hash.clone() }
+        Self {
+            id: file.id.clone(),
+            rev: file.rev.clone(),
+            bytes: file.size,
+            hash: file.content_hash.clone(),
+            private: file.private,
+        }
     }
 }
 
@@ -243,7 +254,12 @@ async fn receive(
     part: &Path,
     show: &mut (impl FnMut(u64) + Send),
 ) -> Result<String> {
-    let options = tokio::fs::OpenOptions::new().create(true).append(true).open(part).await;
+    // An earlier attempt may have given it the permissions of a read-only file that it was to replace.
+    if part.metadata().is_ok_and(|found| found.permissions().readonly()) {
+        tokio::fs::remove_file(part).await?;
+    }
+    let mode = if wanted.private { 0o600 } else { 0o666 };
+    let options = tokio::fs::OpenOptions::new().mode(mode).create(true).append(true).open(part).await;
     let mut out = options.with_context(|| format!("cannot open {}", part.display()))?;
     let mut received = out.metadata().await?.len();
     let starts = (received..wanted.bytes).step_by(usize::try_from(PIECE_BYTES)?);

@@ -136,6 +136,13 @@ async fn shared_with_me(client: &DriveClient) -> Result<Vec<SharedFolder>> {
     Ok(of_kind(folders, "folder").chain(of_kind(files, "file")).collect())
 }
 
+/// Returns whether the client is in a shared folder that the user may only read.
+pub async fn is_read_only(client: &DriveClient) -> Result<bool> {
+    let Some(root) = client.root() else { return Ok(false) };
+    let SharedFolders { folders, .. } = client.call_outside("/shared/list", &json!({})).await?;
+    Ok(folders.iter().any(|shared| shared.root == root && shared.role == "viewer"))
+}
+
 /// Shares a folder with a user. `role` is "viewer" or "editor".
 async fn add_member(client: &DriveClient, path: &str, user: &str, role: &str, json: bool) -> Result<()> {
     let member: Value = client.call("/members/set", &json!({ "path": path, "user": user, "role": role })).await?;

@@ -8,6 +8,7 @@ mod excluded;
 mod execute;
 mod plan;
 mod remote;
+mod saving;
 mod scan;
 mod state;
 mod tree;
@@ -22,6 +23,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use engine::{Counts, Engine, Outcome};
+use onggi_base::text::counted;
 use onggi_client::output::{self, Incomplete};
 use serde_json::json;
 use state::StateNotWritten;
@@ -125,9 +127,13 @@ impl Sync {
                         false if outcome.may_pass && tries < TRIES_MAX => tries += 1,
                         false => {
                             self.tell(counts)?;
-                            return Err(incomplete(&outcome).into());
+                            return Err(incomplete(&engine, &outcome).into());
                         }
-                        true if outcome.is_settled => return self.tell(counts),
+                        true if outcome.is_settled => {
+                            self.tell(counts)?;
+                            let is_whole = engine.unsyncable().next().is_none();
+                            return if is_whole { Ok(()) } else { Err(incomplete(&engine, &outcome).into()) };
+                        }
                         true if pass >= BUSY_PASSES_MAX && !engine.busy().is_empty() => break,
                         true => {}
                     }
@@ -212,7 +218,7 @@ impl Sync {
     /// Reports new problems. `busy` are files that other programs have been writing to for a long time.
     fn tell_problems(&mut self, engine: &Engine, outcome: &Outcome, busy: &[String], of_watch: Option<&str>) {
         let failed = outcome.problems.iter().map(|(key, why)| format!("not synced: {key}: {why}"));
-        let unsyncable = engine.unsyncable().map(|why| format!("not synced: {why}"));
+        let unsyncable = engine.unsyncable().map(|(_, why)| format!("not synced: {why}"));
         let busy = busy.iter().map(|path| format!("not synced yet: {path}: other programs keep writing to it"));
         let all: BTreeSet<String> = unsyncable.chain(failed).chain(busy).chain(of_watch.map(str::to_owned)).collect();
         all.difference(&self.told).for_each(|problem| eprintln!("{problem}"));
@@ -228,7 +234,13 @@ impl Sync {
     }
 }
 
-fn incomplete(outcome: &Outcome) -> Incomplete {
-    let failed = outcome.problems.iter().map(|(path, why)| json!({ "path": path, "message": why })).collect::<Vec<_>>();
-    Incomplete { message: format!("{} entries could not be synced", failed.len()), failed }
+fn incomplete(engine: &Engine, outcome: &Outcome) -> Incomplete {
+    let failed = outcome
+        .problems
+        .clone()
+        .into_iter()
+        .chain(engine.unsyncable())
+        .map(|(path, why)| json!({ "path": path, "message": why }))
+        .collect::<Vec<_>>();
+    Incomplete { message: format!("{} could not be synced", counted(failed.len(), "entry", "entries")), failed }
 }

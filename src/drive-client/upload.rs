@@ -21,7 +21,7 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use tokio::sync::Semaphore;
 
-use super::attributes::{is_executable, modified};
+use super::attributes::{is_executable, is_private, modified};
 use super::client::{DriveClient, Entry, File, Refused, is_refused};
 use super::hashed_file::{FileKeepsChanging, HashedFile};
 use super::parallel_upload::{self, PIECES_OF_ALL_MAX};
@@ -244,6 +244,7 @@ async fn send_as_it_is(
         "client_modified": modified(&seen.metadata)?,
         "content_hash": seen.hash,
         "executable": is_executable(&seen.metadata),
+        "private": is_private(&seen.metadata),
     });
     let session = UploadSession::open(client, &memory, SessionKind::SideBySide, &argument, bytes).await?;
     let sent = parallel_upload::send(client, &session, seen, room, show).await;
@@ -264,12 +265,13 @@ async fn send_whole(client: &DriveClient, file: &Upload, seen: &HashedFile) -> R
     let body = seen.read(0..seen.bytes)?;
     let headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"))]);
     let target = format!(
-        "/files/upload?uploadType=media&path={}&mode={}&client_modified={}&content_hash={}&executable={}",
+        "/files/upload?uploadType=media&path={}&mode={}&client_modified={}&content_hash={}&executable={}&private={}",
         segment(&file.path),
         file.mode,
         segment(&modified(&seen.metadata)?),
         seen.hash,
-        is_executable(&seen.metadata)
+        is_executable(&seen.metadata),
+        is_private(&seen.metadata)
     );
     let _: File = retried(|| client.json(Method::POST, &target, headers.clone(), body.clone())).await?;
     Ok(())

@@ -38,6 +38,9 @@ pub struct FileJson {
     /// Missing if the client did not say.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub executable: Option<bool>,
+    /// Only its owner could read the file on the client's disk. Missing otherwise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub private: Option<bool>,
     #[schema(format = DateTime)]
     pub created: String,
     /// As in Dropbox: SHA-256 of the SHA-256 hashes of each 4 MiB.
@@ -86,6 +89,9 @@ pub struct RevisionJson {
     /// Missing if the client did not say.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub executable: Option<bool>,
+    /// Only its owner could read the file on the client's disk. Missing otherwise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub private: Option<bool>,
     pub author: String,
     pub device: String,
     /// `upload`, `copy` or `restore`.
@@ -135,6 +141,7 @@ impl EntryJson {
                     modified: text_form::time(head.modified_ms),
                     client_modified: text_form::client_time(head),
                     executable: Attributes::of(head).executable,
+                    private: Attributes::of(head).private.then_some(true),
                     created,
                     content_hash: head.content_hash.map(hex::encode),
                     md5: md5(&head.etag).map(hex::encode),
@@ -167,6 +174,7 @@ impl RevisionJson {
             modified: text_form::time(revision.modified_ms),
             client_modified: text_form::client_time(revision),
             executable: Attributes::of(revision).executable,
+            private: Attributes::of(revision).private.then_some(true),
             author: author(actor, &revision.author),
             device: revision.author.device.clone(),
             reason: match revision.reason {

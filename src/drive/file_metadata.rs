@@ -32,6 +32,8 @@ pub struct FileMetadata {
     /// Whether the file may be run as a program. With this, an `update` without `autorename` also makes a revision if only
     /// this or `client_modified` differs.
     pub executable: Option<bool>,
+    /// Whether only its owner may read the file on a client's disk. It does not limit sharing.
+    pub private: Option<bool>,
 }
 
 impl FileMetadata {
@@ -46,6 +48,7 @@ impl FileMetadata {
             mime_type: self.mime_type.or(other.mime_type),
             content_hash: self.content_hash.or(other.content_hash),
             executable: self.executable.or(other.executable),
+            private: self.private.or(other.private),
         }
     }
 
@@ -70,6 +73,7 @@ impl FileMetadata {
             content_hash: self.content_hash()?,
             attributes: Attributes {
                 executable: self.executable,
+                private: self.private.unwrap_or(false),
                 before_1970_seconds: self.client_modified.as_deref().and_then(text_form::seconds_before_1970),
             },
             ..SessionDetails::default()

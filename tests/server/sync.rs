@@ -110,7 +110,7 @@ async fn what_cannot_be_seen_is_not_deleted() {
     if fs::read_dir("/root").is_err() {
         use std::os::unix::fs::PermissionsExt;
         fs::set_permissions(one.at("F"), fs::Permissions::from_mode(0o000)).unwrap();
-        one.sync();
+        assert!(!one.run_sync().status.success(), "a folder was left out");
         fs::set_permissions(one.at("F"), fs::Permissions::from_mode(0o755)).unwrap();
         assert_eq!(ana.paths("/Docs").await.len(), 3);
     }
@@ -137,7 +137,7 @@ async fn a_link_leads_nowhere() {
     ana.put("/Docs/out/private.txt", "", b"written over").await.ok();
     ana.put("/Docs/out/new.txt", "", b"put there").await.ok();
     let output = one.run_sync();
-    assert!(output.status.success());
+    assert!(!output.status.success(), "the link was left out");
     let told = String::from_utf8(output.stderr).unwrap();
     assert!(told.contains("not synced: out: is a symbolic link"), "{told}");
     assert_eq!(fs::read(outside.join("private.txt")).unwrap(), b"private");

@@ -12,10 +12,12 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::scan::{identity, stamp};
 use super::tree::{Identity, Stamp, Synced, Tree, ancestors, name_of};
-use crate::attributes::set_executable;
+use crate::attributes::{make_private, set_executable, set_writable};
 
 /// Directory in the synced folder for the state database and unfinished transfers. It is not synced.
 pub const HIDDEN: &str = ".onggi-sync";
+/// Exists in the hidden directory while the synced files are read-only.
+const READ_ONLY: &str = "read-only";
 /// Prefixes of files in the hidden directory: files being deleted, uploads and downloads.
 const GONE: &str = "gone-";
 pub const UP: &str = "up-";
@@ -94,6 +96,27 @@ impl Disk {
         Ok(file)
     }
 
+    /// Takes or gives the permission to write. A file that is gone or cannot be changed is left as it is.
+    pub fn set_writable(&self, path: &str, is_writable: bool) {
+        let file = self.at(path).ok().filter(|file| file.symlink_metadata().is_ok_and(|found| found.is_file()));
+        if let Some(opened) = file.and_then(|file| File::open(file).ok()) {
+            set_writable(&opened, is_writable).ok();
+        }
+    }
+
+    /// Changes the permissions of all synced files when the user's role has changed.
+    pub fn follow_role(&self, synced: &Tree<Synced>, is_read_only: bool) -> Result<()> {
+        let mark = self.hidden(READ_ONLY);
+        if mark.exists() == is_read_only {
+            return Ok(());
+        }
+        for entry in synced.values() {
+            self.set_writable(&entry.local_path, !is_read_only);
+        }
+        let marked = if is_read_only { std::fs::write(&mark, "") } else { std::fs::remove_file(&mark) };
+        marked.with_context(|| format!("cannot change {}", mark.display()))
+    }
+
     /// Moves the complete file `new` to `path`. `old` is the stamp of the file that it replaces. If that file changes
     /// at the last moment, it is kept under another name.
     pub fn place(
@@ -102,6 +125,7 @@ impl Disk {
         path: &str,
         old: Option<&Stamp>,
         executable: Option<bool>,
+        private: bool,
     ) -> Result<(Stamp, Option<Identity>)> {
         let (target, opened) = (self.at(path)?, File::open(new)?);
         let Some(old) = old else {
@@ -114,6 +138,9 @@ impl Disk {
             return Err(Changed.into());
         }
         std::fs::set_permissions(new, existing.permissions())?;
+        if private {
+            make_private(&opened)?;
+        }
         set_executable(&opened, executable)?;
         self.exchange(new, &target, path, old)?;
         placed(&target.symlink_metadata()?)
@@ -232,9 +259,9 @@ fn rename(from: &Path, to: &Path, flags: RenameFlags) -> Result<()> {
     }
 }
 
-/// Compares stamps without the change time, because a rename updates it.
+/// Compares stamps without the change time, because a rename updates it, and without what older states lack.
 fn is_same_but_renamed(found: &Metadata, seen: &Stamp) -> bool {
-    Stamp { changed_ns: seen.changed_ns, ..stamp(found) } == *seen
+    Stamp { changed_ns: seen.changed_ns, private: seen.private, ..stamp(found) } == *seen
 }
 
 fn placed(found: &Metadata) -> Result<(Stamp, Option<Identity>)> {

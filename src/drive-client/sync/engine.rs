@@ -2,7 +2,7 @@
 //! Invariant: files are synced to disk before the state database records them, so that a power failure never looks
 //! like a deletion.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,11 +16,13 @@ use super::disk::{Changed, Disk};
 use super::execute::OperationContext;
 use super::plan::{Action, Operation, groups, plan};
 use super::remote::RemoteTree;
+use super::saving::{RETURN_TIME, takes_name};
 use super::scan::scan;
 use super::state::{Change, Pair, State, StateNotWritten};
 use super::tree::{LocalItem, Trees, below};
 use crate::client::{DriveClient, is_passing};
 use crate::session::FILES_MAX;
+use crate::sharing;
 use crate::sync::excluded::Excluded;
 
 /// Interval for writing finished operations to the state database. Each write requires a sync of the disk.
@@ -99,14 +101,13 @@ impl Engine {
         self.remote.cursor()
     }
 
-    /// Lists local entries that cannot be synced, with the reason.
-    pub fn unsyncable(&self) -> impl Iterator<Item = String> {
-        let twins = self
-            .trees
-            .twins
-            .iter()
-            .map(|key| format!("{key}: only one of several names that differ in case or accents is synced"));
-        self.trees.unsyncable.values().filter(|why| !why.is_empty()).cloned().chain(twins)
+    /// Lists the keys of local entries that cannot be synced, each with a text that has its path and the reason.
+    pub fn unsyncable(&self) -> impl Iterator<Item = (String, String)> {
+        let twin = |key: &String| {
+            (key.clone(), format!("{key}: only one of several names that differ in case or accents is synced"))
+        };
+        let told = self.trees.unsyncable.iter().filter(|(_, why)| !why.is_empty());
+        told.map(|(key, why)| (key.clone(), why.clone())).chain(self.trees.twins.iter().map(twin))
     }
 
     /// Returns the files that kept changing while they were read.
@@ -123,9 +124,19 @@ impl Engine {
         let mut outcome = Outcome::default();
         let mut idle_rounds = 0;
         for _ in 0..ROUNDS_MAX {
-            let is_busy = self.look().await?;
-            let mut operations = plan(&self.trees);
-            operations.retain(|operation| !outcome.problems.contains_key(&operation.key));
+            let mut is_busy = self.look().await?;
+            let mut operations = self.possible(&mut outcome);
+            let missing = operations.iter().filter(|operation| takes_name(&self.trees, operation));
+            let missing: BTreeSet<String> = missing.map(|operation| operation.key.clone()).collect();
+            if !missing.is_empty() {
+                // The scan may have fallen between two steps of a program that saves the file.
+                tokio::time::sleep(RETURN_TIME).await;
+                is_busy = self.look().await?;
+                operations = self.possible(&mut outcome);
+                let planned = operations.len();
+                operations.retain(|operation| !takes_name(&self.trees, operation) || missing.contains(&operation.key));
+                is_busy |= operations.len() < planned;
+            }
             if operations.is_empty() {
                 outcome.is_settled = !is_busy;
                 return Ok(outcome);
@@ -139,11 +150,26 @@ impl Engine {
         Ok(outcome)
     }
 
+    /// Plans what has not failed in this pass. What a read-only share would refuse becomes a problem without a request.
+    fn possible(&self, outcome: &mut Outcome) -> Vec<Operation> {
+        let mut operations = plan(&self.trees);
+        for operation in &operations {
+            if self.trees.is_read_only && matches!(operation.action, Action::Upload { .. } | Action::MakeRemote) {
+                let why = "the folder is shared read-only, so this stays on this machine only";
+                outcome.problems.insert(operation.key.clone(), why.to_owned());
+            }
+        }
+        operations.retain(|operation| !outcome.problems.contains_key(&operation.key));
+        operations
+    }
+
     /// Updates the trees of both sides. Returns whether something changed during the scan.
     async fn look(&mut self) -> Result<bool> {
         self.disk.check()?;
         self.remote.read_ignore_file(self.disk.dir())?;
         self.remote.refresh(&self.client, &mut self.trees.remote).await?;
+        self.trees.is_read_only = sharing::is_read_only(&self.client).await?;
+        self.disk.follow_role(&self.trees.synced, self.trees.is_read_only)?;
         let (dir, root, mut trees) =
             (self.disk.dir().to_owned(), self.remote.path.clone(), std::mem::take(&mut self.trees));
         let excluded = self.remote.excluded().clone();
@@ -299,11 +325,14 @@ impl std::fmt::Display for Counts {
             (self.uploaded, "uploaded"),
             (self.downloaded, "downloaded"),
             (self.moved, "moved"),
-            (self.folders_made, "folders created"),
+            (self.folders_made, if self.folders_made == 1 { "folder created" } else { "folders created" }),
             (self.removed_here, "deleted locally"),
             (self.removed_there, "deleted from the drive"),
             (self.adjusted, "given another date or permission"),
-            (self.set_aside, "kept as conflicted copies"),
+            (
+                self.set_aside,
+                if self.set_aside == 1 { "kept as a conflicted copy" } else { "kept as conflicted copies" },
+            ),
         ];
         let some: Vec<String> =
             all.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}")).collect();

@@ -6,15 +6,18 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 use glob::{MatchOptions, Pattern, PatternError};
+use onggi_base::text;
 use onggi_services::drive::name::{self, NameRule};
 
 use crate::sync::tree::{ancestors, is_below, key};
 
-const IGNORE_FILE: &str = ".onggiignore";
+/// The first that exists counts. Notepad adds the extension, and Explorer hides it.
+const IGNORE_FILES: [&str; 2] = [".onggiignore", ".onggiignore.txt"];
 const IGNORE_FILE_BYTES_MAX: u64 = 64 << 10;
+const QUOTES: [char; 7] = ['"', '\'', '“', '”', '„', '‘', '’'];
 
 /// Temporary files of other programs. Syncing them would cause many uploads and fill the trash.
-const TEMPORARY: [&str; 15] = [
+const TEMPORARY: &[&str] = &[
     // Lock and swap files of LibreOffice, Microsoft Office, vim, Emacs and Kate.
     ".~lock.*#",
     "~$*",
@@ -22,21 +25,41 @@ const TEMPORARY: [&str; 15] = [
     ".#*",
     "#*#",
     "*.kate-swp",
+    // New or old contents while LibreOffice, Microsoft Office, KeePass, editors, GNOME, Chromium and macOS save a file.
+    "lu*.tmp",
+    "~*.tmp",
+    "ppt[0-9a-f]*.tmp",
+    "[0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f]*.tmp",
+    "*.*.tmp",
+    "*~",
+    "*___jb_???___",
+    ".goutputstream-*",
+    "*.crswap",
+    "*.sb-????????-??????",
     // Unfinished downloads of Firefox, Chromium, aria2 and others.
     "*.part",
     "*.crdownload",
     "*.filepart",
     // Internal files of file managers and network file systems.
     ".DS_Store",
+    "._*",
+    ".AppleDouble",
+    ".fseventsd",
+    ".Spotlight-V100",
+    ".TemporaryItems",
+    ".Trashes",
     "Thumbs.db",
+    "desktop.ini",
+    "$RECYCLE.BIN",
     ".directory",
     ".Trash-*",
     ".fuse_hidden*",
     ".nfs*",
 ];
 
-const ANY_CASE: MatchOptions =
-    MatchOptions { case_sensitive: false, require_literal_separator: true, require_literal_leading_dot: false };
+/// For patterns and paths that are `folded`.
+const OPTIONS: MatchOptions =
+    MatchOptions { case_sensitive: true, require_literal_separator: true, require_literal_leading_dot: false };
 
 #[derive(Clone, Debug, Default)]
 pub struct Excluded {
@@ -56,28 +79,43 @@ struct Patterns {
 }
 
 impl Patterns {
-    /// A pattern with a slash matches a path, any other matches a name in any folder.
-    fn add(&mut self, text: &str) -> Result<(), PatternError> {
-        let list = if text.contains('/') { &mut self.paths } else { &mut self.names };
-        list.push(Pattern::new(text.trim_matches('/'))?);
+    /// A pattern with a slash matches a path, any other matches a name in any folder. Names have no backslashes, so one
+    /// is a slash, unless it escapes a character as in `.gitignore`.
+    fn add(&mut self, pattern: &str) -> Result<(), PatternError> {
+        let pattern = pattern.strip_prefix('\\').filter(|rest| rest.starts_with(['#', '!'])).unwrap_or(pattern);
+        let pattern = folded(pattern).replace("\\ ", " ").replace('\\', "/");
+        let list = if pattern.contains('/') { &mut self.paths } else { &mut self.names };
+        let parts: Vec<&str> = pattern.split('/').filter(|part| !matches!(*part, "" | ".")).collect();
+        list.push(Pattern::new(&parts.join("/"))?);
         Ok(())
     }
 
     /// A line that is no valid pattern stands for itself, so that a mistake does not end a running sync.
-    fn of_lines(text: &str) -> Result<Self, PatternError> {
+    fn of_lines(lines: &str) -> Result<Self, PatternError> {
         let mut patterns = Self::default();
-        let lines = text.trim_start_matches('\u{feff}').lines().map(|line| line.trim().trim_end_matches('/'));
-        for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
-            patterns.add(line).or_else(|_| patterns.add(&Pattern::escape(line)))?;
+        for line in text::plain(lines).lines().map(str::trim).filter(|line| !line.starts_with('#')) {
+            // Quotes may be part of a name, or be around it.
+            let unquoted = Some(line.trim_matches(QUOTES)).filter(|unquoted| unquoted.len() < line.len());
+            let forms = unquoted.into_iter().chain([line]).map(|line| line.trim_end_matches(['/', '\\']));
+            for form in forms.filter(|form| !form.is_empty()) {
+                patterns.add(form).or_else(|_| patterns.add(&Pattern::escape(form)))?;
+            }
         }
         Ok(patterns)
     }
 
     fn has(&self, path: &str) -> bool {
-        let is_named = |name: &str| self.names.iter().any(|pattern| pattern.matches_with(name, ANY_CASE));
-        let is_there = |path: &str| self.paths.iter().any(|pattern| pattern.matches_with(path, ANY_CASE));
+        let path = folded(path);
+        let path = path.as_str();
+        let is_named = |name: &str| self.names.iter().any(|pattern| pattern.matches_with(name, OPTIONS));
+        let is_there = |path: &str| self.paths.iter().any(|pattern| pattern.matches_with(path, OPTIONS));
         path.split('/').any(is_named) || ancestors(path).chain([path]).any(is_there)
     }
+}
+
+/// Removes the differences that people do not see, or that the drive ignores: case, the form of accents, kinds of spaces.
+fn folded(path: &str) -> String {
+    if path.is_ascii() { path.to_ascii_lowercase() } else { key(&text::plain(path)) }
 }
 
 impl Excluded {
@@ -92,31 +130,36 @@ impl Excluded {
 
     /// Also excludes everything outside of these folders, if there are any.
     pub fn only(self, folders: &[String]) -> Result<Self, NameRule> {
+        let folders = folders.iter().map(|folder| folder.replace('\\', "/")).collect::<Vec<_>>();
         let folders = folders.iter().map(|folder| folder.trim_start_matches("./").trim_matches('/'));
         let only = folders.map(|folder| name::relative_path(folder).map(|_| key(folder))).collect::<Result<_, _>>()?;
         Ok(Self { only, ..self })
     }
 
-    /// Reads the ignore file of the synced folder. Returns whether its patterns have changed.
+    /// Reads the ignore file of the synced folder. Returns whether its patterns have changed. If the file cannot be
+    /// read, nothing may be synced: it may name secrets.
     pub fn read_file(&mut self, dir: &Path) -> Result<bool> {
-        let file = dir.join(IGNORE_FILE);
-        let bytes = match file.metadata() {
-            Ok(found) if !found.is_file() || found.len() > IGNORE_FILE_BYTES_MAX => {
-                bail!("{} must be a file of at most {IGNORE_FILE_BYTES_MAX} bytes", file.display())
+        let is_missing = |file: &Path| file.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound);
+        let mut lines = String::new();
+        if let Some(file) = IGNORE_FILES.iter().map(|name| dir.join(name)).find(|file| !is_missing(file)) {
+            if file.metadata().is_ok_and(|found| !found.is_file() || found.len() > IGNORE_FILE_BYTES_MAX) {
+                bail!("{} must be a file of at most {IGNORE_FILE_BYTES_MAX} bytes", file.display());
             }
-            found => found.and_then(|_| std::fs::read(&file)),
-        };
-        let bytes = match bytes {
-            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-            bytes => bytes.with_context(|| format!("cannot read {}", file.display()))?,
-        };
-        let before = std::mem::replace(&mut self.of_file, Patterns::of_lines(&String::from_utf8_lossy(&bytes))?);
+            lines = text::read_file(&file)
+                .with_context(|| format!("the sync stops, because it cannot read {}", file.display()))?;
+        }
+        let before = std::mem::replace(&mut self.of_file, Patterns::of_lines(&lines)?);
         Ok(before != self.of_file)
+    }
+
+    /// Returns whether a path is that of another program's temporary file.
+    pub fn is_temporary(&self, path: &str) -> bool {
+        self.temporary.has(path)
     }
 
     /// Returns whether a path, relative to the synced folder, is excluded itself or is in an excluded folder.
     pub fn has(&self, path: &str) -> bool {
-        self.temporary.has(path) || self.has_by_choice(path)
+        self.is_temporary(path) || self.has_by_choice(path)
     }
 
     /// Like `has`, without temporary files, which nobody misses if they are deleted with their folder.
@@ -141,6 +184,9 @@ mod tests {
             "~$plan.docx",
             "a/.notes.txt.swp",
             "thumbs.DB",
+            "a/._photo.jpg",
+            "lu4821xk3a.tmp",
+            "~WRD0001.tmp",
             "film.mkv.part",
             "setup.exe.crdownload",
             "x/Y.ISO",
@@ -157,6 +203,21 @@ mod tests {
         }
         assert!(!Excluded::new(&[], true).unwrap().has(".DS_Store"));
         assert!(Excluded::new(&["[".to_owned()], true).is_err());
+    }
+
+    #[test]
+    fn the_file_is_understood_or_stops_the_sync() {
+        let dir = tempfile::tempdir().unwrap();
+        let lines = "\u{feff}secrets.env\r\n.\\build\\cache\\\r\nRE\u{301}SUME\u{301}*\r\n“My\u{a0}Files”\r\n";
+        let utf16: Vec<u8> = lines.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        std::fs::write(dir.path().join(IGNORE_FILES[0]), utf16).unwrap();
+        let mut excluded = Excluded::default();
+        assert!(excluded.read_file(dir.path()).unwrap());
+        let paths = ["secrets.env", "build/cache/x", "Résumé.txt", "My Files/a", "build/x"];
+        assert_eq!(paths.map(|path| excluded.has(path)), [true, true, true, true, false]);
+        std::fs::write(dir.path().join(IGNORE_FILES[0]), b"R\xe9sum\xe9*").unwrap();
+        let refused = format!("{:#}", excluded.read_file(dir.path()).unwrap_err());
+        assert!(refused.contains("line 1 is not UTF-8"), "{refused}");
     }
 
     #[test]

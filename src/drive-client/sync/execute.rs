@@ -25,7 +25,7 @@ use super::state::{Change, State};
 use super::tree::{
     Local, LocalFile, LocalItem, Remote, RemoteFile, RemoteItem, Synced, Tree, Trees, below, key, name_of, parent_of,
 };
-use crate::attributes::{rfc3339, set_executable};
+use crate::attributes::{make_private, rfc3339, set_executable};
 use crate::client::{DriveClient, Entry, File, Refused, is_passing};
 use crate::download::{Wanted, fetch_part};
 use crate::entries;
@@ -48,7 +48,11 @@ impl OperationContext<'_> {
             Action::MoveLocal { to } => self.move_local(key, to),
             Action::MoveRemote { to } => self.move_remote(key, to).await,
             Action::SetAside => self.set_aside(key),
-            Action::Remember => Ok(self.remember(key, self.local(key)?, self.remote(key)?)),
+            Action::Remember => {
+                let local = self.local(key)?;
+                self.protect(&local.path);
+                Ok(self.remember(key, local, self.remote(key)?))
+            }
             Action::Adjust => self.adjust(key),
             Action::Forget | Action::RemoveLocal => self.remove_local(key),
             Action::MakeLocal => self.make_local(key),
@@ -73,11 +77,21 @@ impl OperationContext<'_> {
         Synced::of(local, remote).map(|synced| Change::Put(key.to_owned(), Box::new(synced))).into_iter().collect()
     }
 
+    /// Makes a file read-only if the share is.
+    fn protect(&self, path: &str) {
+        if self.trees.is_read_only {
+            self.disk.set_writable(path, false);
+        }
+    }
+
     fn adjust(&self, key: &str) -> Result<Vec<Change>> {
         let (local, remote) = (self.local(key)?, self.remote(key)?);
         let (here, there) = local.file().zip(remote.file()).context("only files can be adjusted")?;
         let opened = self.disk.open_file(&local.path, &here.stamp)?;
         there.date.map_or(Ok(()), |date| opened.set_modified(date))?;
+        if there.private {
+            make_private(&opened)?;
+        }
         set_executable(&opened, there.executable)?;
         // Somebody may have written to it just now, so the new stamp proves nothing until the file is read again.
         let item =
@@ -177,7 +191,8 @@ impl OperationContext<'_> {
         let path = existing.map_or_else(|| self.local_path(&remote), |local| local.path.clone());
         let hashed_ns = now_ns();
         let chunks = self.chunks_of(part.clone(), file.bytes, &hash).await?;
-        let (stamp, identity) = self.disk.place(&part, &path, old.as_ref(), file.executable)?;
+        let (stamp, identity) = self.disk.place(&part, &path, old.as_ref(), file.executable, file.private)?;
+        self.protect(&path);
         let item = LocalItem::File(LocalFile { stamp, hash, hashed_ns });
         changes.extend(self.remember(key, &Local { path, identity, item }, &remote));
         changes.extend(chunks.map(|chunks| Change::PutChunks(key.to_owned(), chunks)));
@@ -187,8 +202,13 @@ impl OperationContext<'_> {
     /// Downloads a file to the hidden directory and sets its date. Returns its path and content hash.
     async fn fetch(&self, remote: &Remote, file: &RemoteFile) -> Result<(PathBuf, String)> {
         let part = self.disk.hidden(&format!("{DOWN}{}-{}", remote.id.trim_start_matches("id:"), file.rev));
-        let wanted =
-            Wanted { id: remote.id.clone(), rev: file.rev.clone(), bytes: file.bytes, hash: file.hash.clone() };
+        let wanted = Wanted {
+            id: remote.id.clone(),
+            rev: file.rev.clone(),
+            bytes: file.bytes,
+            hash: file.hash.clone(),
+            private: file.private,
+        };
         let hash = fetch_part(self.client, &wanted, &part, &mut |_| {}).await?;
         if let Some(date) = file.date {
             std::fs::File::options().write(true).open(&part)?.set_times(FileTimes::new().set_modified(date))?;
@@ -220,7 +240,12 @@ impl OperationContext<'_> {
         let then = self.trees.synced.get(key).and_then(Synced::file).map(|(_, then)| then.stamp.executable);
         let there = self.trees.remote.get(key).and_then(Remote::file).and_then(|there| there.executable);
         let executable = there.filter(|_| then == Some(file.stamp.executable)).unwrap_or(file.stamp.executable);
-        let argument = new_revision(&self.remote.absolute(&local.path), file, over, executable)?;
+        let mut argument = new_revision(&self.remote.absolute(&local.path), file, over, executable)?;
+        // The drive's file stops being private only if the user has changed the permissions here.
+        let was_private = |(_, then): (&str, &LocalFile)| then.stamp.private == Some(true);
+        let stays_private = self.trees.remote.get(key).and_then(Remote::file).is_some_and(|there| there.private)
+            && !self.trees.synced.get(key).and_then(Synced::file).is_some_and(was_private);
+        argument["private"] = json!(file.stamp.private == Some(true) || stays_private);
         let made = match &chunks {
             Some(chunks) => self.send_pieces(key, file, opened, chunks, over, &argument).await?,
             None => self.send_whole(file, opened, &argument).await?,

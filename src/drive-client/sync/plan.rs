@@ -36,7 +36,7 @@ pub enum Action {
     },
     /// Both sides are equal. Only the synced state is updated.
     Remember,
-    /// The contents are equal. Gives the local file the date and the executable bit that it has got in the drive.
+    /// The contents are equal. Gives the local file the date and the permissions that it has got in the drive.
     Adjust,
     /// The entry no longer exists on either side. Only the synced state is removed.
     Forget,
@@ -97,12 +97,26 @@ pub fn plan(trees: &Trees) -> Vec<Operation> {
             continue;
         }
         let Some(action) = decide(trees, key) else { continue };
+        let action = if trees.is_read_only { undo_instead(trees, key, action) } else { action };
         if action == Action::RemoveRemote {
             gone.insert(key.clone());
         }
         operations.push(Operation { key: key.clone(), action });
     }
     operations
+}
+
+/// In a read-only share, local changes are undone instead of sent, and edited files are kept as conflicted copies.
+/// New entries are left to the engine, which reports them.
+fn undo_instead(trees: &Trees, key: &str, action: Action) -> Action {
+    match (&action, trees.local.get(key), trees.remote.get(key)) {
+        (Action::RemoveRemote, Some(_), _) => Action::SetAside,
+        (Action::RemoveRemote, None, Some(remote)) if remote.is_folder() => Action::MakeLocal,
+        (Action::RemoveRemote, None, _) => Action::Download,
+        (Action::Upload { .. }, Some(_), Some(_)) if is_changed_here(trees, key) => Action::Resolve,
+        (Action::Upload { .. }, Some(_), Some(_)) => Action::Adjust,
+        _ => action,
+    }
 }
 
 /// Divides the operations into groups that are carried out one after the other. Operations of one group can run
@@ -185,11 +199,13 @@ fn follow_attributes(local: &Local, remote: &Remote, synced: &Synced) -> Option<
     let date_ns = there.date.map(|date| OffsetDateTime::from(date).unix_timestamp_nanos());
     let date_differs = date_ns.is_some_and(|date_ns| date_ns.abs_diff(here.modified_ns.into()) >= DATE_STEP_NS);
     if there.rev != rev {
-        return (date_differs || there.executable == Some(!here.executable)).then_some(Action::Adjust);
+        let is_exposed = there.private && here.private == Some(false);
+        return (date_differs || is_exposed || there.executable == Some(!here.executable)).then_some(Action::Adjust);
     }
     let has_new_date = here.modified_ns != then.stamp.modified_ns && date_differs;
     let has_new_bit = here.executable != then.stamp.executable && here.executable != there.executable.unwrap_or(false);
-    let is_sent = (has_new_date || has_new_bit) && here.bytes <= ATTRIBUTES_ALONE_BYTES_MAX;
+    let has_new_privacy = then.stamp.private == Some(there.private) && here.private == Some(!there.private);
+    let is_sent = (has_new_date || has_new_bit || has_new_privacy) && here.bytes <= ATTRIBUTES_ALONE_BYTES_MAX;
     is_sent.then(|| Action::Upload { over: Some(there.rev.clone()) })
 }
 

@@ -164,5 +164,6 @@ pub fn remote_file(file: &File) -> RemoteFile {
         hash: file.content_hash.clone(),
         date: file.date(),
         executable: file.executable,
+        private: file.private,
     }
 }

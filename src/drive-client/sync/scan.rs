@@ -12,10 +12,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result};
 use onggi_services::drive::name;
 
-use crate::attributes::is_executable;
+use crate::attributes::{is_executable, is_private};
 use crate::hashed_file::HashedFile;
 use crate::sync::disk::HIDDEN;
 use crate::sync::excluded::Excluded;
+use crate::sync::saving::{self, Temporary};
 use crate::sync::tree::{Identity, Local, LocalFile, LocalItem, SECOND_NS, Stamp, Synced, Tree, Trees, key};
 
 /// A file is read only after it has been unchanged for as long as reading takes, estimated at this rate.
@@ -27,8 +28,15 @@ const REST_NS_MAX: i64 = 60 * SECOND_NS;
 /// towards the maximum length of paths.
 /// Returns whether something changed during the scan.
 pub fn scan(dir: &Path, root: &str, excluded: &Excluded, trees: &mut Trees) -> Result<bool> {
-    let mut scan =
-        Scan { root, excluded, synced: &trees.synced, known: &trees.local, found: Trees::default(), is_busy: false };
+    let mut scan = Scan {
+        root,
+        excluded,
+        synced: &trees.synced,
+        known: &trees.local,
+        found: Trees::default(),
+        temporary: Vec::new(),
+        is_busy: false,
+    };
     let mut folders = vec![String::new()];
     while let Some(folder) = folders.pop() {
         let listed = std::fs::read_dir(dir.join(&folder)).and_then(Iterator::collect::<std::io::Result<Vec<_>>>);
@@ -41,9 +49,10 @@ pub fn scan(dir: &Path, root: &str, excluded: &Excluded, trees: &mut Trees) -> R
             Err(error) => scan.refuse(&folder, format!("cannot be read: {error}")),
         }
     }
-    let Scan { found, is_busy, .. } = scan;
+    let Scan { found, temporary, is_busy, .. } = scan;
     let Trees { local, unsyncable, twins, busy, .. } = found;
     (trees.local, trees.unsyncable, trees.twins, trees.busy) = (local, unsyncable, twins, busy);
+    saving::hold(trees, &temporary);
     Ok(is_busy)
 }
 
@@ -54,6 +63,7 @@ struct Scan<'a> {
     /// Result of the previous scan.
     known: &'a Tree<Local>,
     found: Trees,
+    temporary: Vec<Temporary>,
     is_busy: bool,
 }
 
@@ -68,6 +78,10 @@ impl Scan<'_> {
             }
             let path = join(folder, &name.to_string_lossy());
             if self.excluded.has(&path) {
+                if self.excluded.is_temporary(&path) {
+                    self.temporary
+                        .extend(entry.metadata().ok().and_then(|found| Temporary::of(&path, &found, now_ns())));
+                }
                 self.found.unsyncable.insert(key(&path), String::new());
                 continue;
             }
@@ -170,6 +184,7 @@ pub fn stamp(metadata: &Metadata) -> Stamp {
         changed_ns: metadata.ctime().saturating_mul(SECOND_NS).saturating_add(metadata.ctime_nsec()),
         inode: metadata.ino(),
         executable: is_executable(metadata),
+        private: Some(is_private(metadata)),
     }
 }
 

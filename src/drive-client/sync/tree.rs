@@ -134,6 +134,9 @@ pub struct Stamp {
     pub inode: u64,
     #[serde(default)]
     pub executable: bool,
+    /// `None` in the state of an earlier version.
+    #[serde(default)]
+    pub private: Option<bool>,
 }
 
 /// Identifies a file or folder after it was renamed. The creation time is included, because inode numbers are reused.
@@ -165,6 +168,7 @@ pub struct RemoteFile {
     pub date: Option<SystemTime>,
     /// `None` if the program that stored the file did not say.
     pub executable: Option<bool>,
+    pub private: bool,
 }
 
 /// The state of an entry when both sides were last in sync.
@@ -207,6 +211,8 @@ pub struct Trees {
     pub twins: BTreeSet<String>,
     /// Paths of files that were changed while they were read.
     pub busy: Vec<String>,
+    /// The folder is shared with the user as a viewer.
+    pub is_read_only: bool,
 }
 
 impl Local {

@@ -13,6 +13,7 @@ use super::new_file::FileTarget;
 use crate::error::{Error, Result};
 
 const EXECUTABLE: &str = "executable";
+const PRIVATE: &str = "private";
 /// In seconds since 1970, as rclone reads and writes it.
 const MODIFIED: &str = "mtime";
 
@@ -20,6 +21,8 @@ const MODIFIED: &str = "mtime";
 pub struct Attributes {
     /// `None` if the client did not say.
     pub executable: Option<bool>,
+    /// Only its owner could read the file on the client's disk.
+    pub private: bool,
     /// How long before 1970 the file was modified. Its `client_modified_ms` is then 0.
     pub before_1970_seconds: Option<u64>,
 }
@@ -30,6 +33,7 @@ impl Attributes {
         let modified = value(MODIFIED).filter(|_| revision.client_modified_ms == Some(0));
         Self {
             executable: value(EXECUTABLE).and_then(|value| value.parse().ok()),
+            private: value(PRIVATE).is_some_and(|value| value == "true"),
             before_1970_seconds: modified.and_then(|value| value.strip_prefix('-')?.parse().ok()),
         }
     }
@@ -37,7 +41,8 @@ impl Attributes {
     pub(super) fn user_metadata(self) -> Pairs {
         let executable = self.executable.map(|executable| (EXECUTABLE.to_owned(), executable.to_string()));
         let modified = self.before_1970_seconds.map(|seconds| (MODIFIED.to_owned(), format!("-{seconds}")));
-        executable.into_iter().chain(modified).collect()
+        let private = self.private.then(|| (PRIVATE.to_owned(), true.to_string()));
+        executable.into_iter().chain(modified).chain(private).collect()
     }
 }
 

@@ -124,12 +124,16 @@ impl From<SessionMode> for WriteMode {
 
 impl Record for SessionDetails {
     const NAME: &'static str = "session details";
-    /// Version 8 added the metadata of tus, and 9 the attributes.
-    const VERSION: u8 = 9;
+    /// Version 8 added the metadata of tus, 9 the attributes, and 10 `private`.
+    const VERSION: u8 = 10;
     const OLDEST: u8 = 7;
 
     fn version_at(level: Level) -> u8 {
-        if level < Level(2) { 7 } else { 9 }
+        match level {
+            Level(..2) => 7,
+            Level(2) => 9,
+            _ => 10,
+        }
     }
 
     fn encode_fields(&self, encoder: &mut Encoder) {
@@ -173,6 +177,9 @@ impl Record for SessionDetails {
                 encoder.varint(seconds);
             });
         }
+        if encoder.level() >= Level(3) {
+            encoder.bool(self.attributes.private);
+        }
     }
 
     fn decode_fields(version: u8, decoder: &mut Decoder<'_>) -> FormatResult<Self> {
@@ -203,6 +210,7 @@ impl Record for SessionDetails {
                 Attributes {
                     executable: decoder.option(Decoder::bool)?,
                     before_1970_seconds: decoder.option(Decoder::varint)?,
+                    private: version >= 10 && decoder.bool()?,
                 }
             },
         })
@@ -250,8 +258,11 @@ mod tests {
             revises: Some(Revised { entry: EntryId(300), path: "/d".into() }),
             begun_in: Some(SharedPlace { folder: EntryId(300), user: UserId(9) }),
             upload_metadata: Some("path L0E=".into()),
-            attributes: Attributes { executable: Some(true), before_1970_seconds: Some(5) },
+            attributes: Attributes { executable: Some(true), private: false, before_1970_seconds: Some(5) },
         };
+        let private =
+            SessionDetails { attributes: Attributes { private: true, ..details.attributes }, ..details.clone() };
+        assert_eq!(SessionDetails::from_bytes(&private.to_bytes_at(Level(3))).unwrap(), private);
         let newest = details.to_bytes_at(Level(2));
         assert_eq!(SessionDetails::from_bytes(&newest).unwrap(), details);
         expect!["0901082f412f622e74787402ac02010101010a746578742f706c61696e01abababababababababababababababababababababababababababababababab020866696e616c3b2f610107070707070707070707070707070707022f6301ac02022f6401ac0209010970617468204c30453d01010105"].assert_eq(&hex::encode(&newest));

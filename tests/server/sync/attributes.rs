@@ -61,3 +61,17 @@ async fn put_and_get_carry_them_too() {
     assert!(one.command().args(["get", "/tool", "--to"]).arg(one.at("got")).output().unwrap().status.success());
     assert_eq!(of(&one.at("got/tool")), (-400_000_000, true));
 }
+
+#[tokio::test]
+async fn a_private_file_stays_private() {
+    let node = Node::start(&[]);
+    let _ana = Client::of(&node, "ana").await;
+    let (one, two) = (Machine::of(&node, "ana", "one"), Machine::of(&node, "ana", "two"));
+    one.write("key", b"secret");
+    fs::set_permissions(one.at("key"), Permissions::from_mode(0o600)).unwrap();
+    one.sync();
+    two.sync();
+    assert!(one.command().arg("put").arg(one.at("key")).output().unwrap().status.success());
+    assert!(two.command().args(["get", "/key", "--to"]).arg(two.at("got")).output().unwrap().status.success());
+    assert_eq!(["key", "got/key"].map(|name| two.at(name).metadata().unwrap().mode() & 0o777), [0o600; 2]);
+}

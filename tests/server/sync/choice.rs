@@ -1,6 +1,7 @@
 //! What is synced: the ignore file, chosen subfolders, and folders that others share.
 
-use std::fs;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
 use std::process::Output;
 
 use serde_json::json;
@@ -69,12 +70,25 @@ async fn a_shared_folder_is_synced_as_far_as_the_role_allows() {
     let sync = || bobs.sync_command().args(["--once", "--in", "ana/Team"]).output().unwrap();
     set_role("viewer").await;
     succeeds(&sync());
+    let is_read_only = || bobs.at("plan.txt").metadata().unwrap().permissions().readonly();
+    assert!(is_read_only());
+    // An edit is kept beside the owner's file, and what is deleted comes back.
+    fs::set_permissions(bobs.at("plan.txt"), Permissions::from_mode(0o644)).unwrap();
+    bobs.write("plan.txt", b"of bob");
+    assert!(!sync().status.success());
+    assert_eq!(bobs.tree().into_values().flatten().collect::<Vec<_>>(), [b"of bob".to_vec(), b"plan".to_vec()]);
+    for name in names(&bobs) {
+        fs::remove_file(bobs.at(&name)).unwrap();
+    }
+    succeeds(&sync());
+    assert!(is_read_only());
     let mut large = random_bytes(1, 17 << 20);
     bobs.write("large", &large);
     assert!(error_of(&sync()).contains("not synced: large"));
 
     set_role("editor").await;
     succeeds(&sync());
+    assert!(!is_read_only());
     large[7] ^= 1;
     bobs.write("large", &large);
     fs::create_dir(bobs.at("F")).unwrap();

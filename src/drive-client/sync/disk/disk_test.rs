@@ -55,16 +55,16 @@ fn a_file_takes_the_place_of_what_was_seen() {
     let new = fixture.disk.hidden("down-1");
     fs::write(&new, "new").unwrap();
     // Even a change of permissions alone is one.
-    assert!(fixture.disk.place(&new, "a.sh", Some(&seen), None).unwrap_err().is::<Changed>());
+    assert!(fixture.disk.place(&new, "a.sh", Some(&seen), None, false).unwrap_err().is::<Changed>());
     let seen = stamp(&fixture.dir.path().join("a.sh").symlink_metadata().unwrap());
-    let (placed, _) = fixture.disk.place(&new, "a.sh", Some(&seen), None).unwrap();
+    let (placed, _) = fixture.disk.place(&new, "a.sh", Some(&seen), None, false).unwrap();
     assert_eq!(pairs(&fixture.files()), [("a.sh", "new")]);
     let now = fixture.dir.path().join("a.sh").symlink_metadata().unwrap();
     assert_eq!((stamp(&now), now.permissions().mode() & 0o777), (placed, 0o755));
     assert!(!new.exists());
     // Where nothing was seen, nothing may stand.
     fs::write(&new, "newer").unwrap();
-    assert!(fixture.disk.place(&new, "a.sh", None, None).unwrap_err().is::<Changed>());
+    assert!(fixture.disk.place(&new, "a.sh", None, None, false).unwrap_err().is::<Changed>());
     assert_eq!(pairs(&fixture.files()), [("a.sh", "new")]);
 }
 
@@ -129,8 +129,8 @@ fn nothing_is_reached_through_a_link() {
     let seen = stamp(&outside.path().join("a.txt").symlink_metadata().unwrap());
     let new = fixture.disk.hidden("down-1");
     fs::write(&new, "new").unwrap();
-    assert!(fixture.disk.place(&new, "out/a.txt", Some(&seen), None).is_err());
-    assert!(fixture.disk.place(&new, "out/b.txt", None, None).is_err());
+    assert!(fixture.disk.place(&new, "out/a.txt", Some(&seen), None, false).is_err());
+    assert!(fixture.disk.place(&new, "out/b.txt", None, None, false).is_err());
     assert!(fixture.disk.remove_file("out/a.txt", &seen).is_err());
     assert!(fixture.disk.make_folder("out/folder").is_err());
     assert!(fixture.disk.open_file("out/a.txt", &seen).is_err());

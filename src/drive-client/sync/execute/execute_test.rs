@@ -10,7 +10,7 @@ fn folder(id: &str) -> Remote {
 }
 
 fn file(id: &str, rev: &str) -> Remote {
-    let file = RemoteFile { rev: rev.into(), bytes: 0, hash: None, date: None, executable: None };
+    let file = RemoteFile { rev: rev.into(), bytes: 0, hash: None, date: None, executable: None, private: false };
     Remote { item: RemoteItem::File(file), ..folder(id) }
 }
 

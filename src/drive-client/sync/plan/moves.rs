@@ -6,11 +6,11 @@ use std::collections::{BTreeSet, HashMap};
 use super::{Action, Operation};
 use crate::sync::tree::{Identity, Local, Remote, Trees, ancestors, is_below, key, name_of, parent_of};
 
-/// Plans the moves that were made in the drive. Local moves are planned only if there are none.
+/// Plans the moves that were made in the drive. Local moves are planned only if there are none, and may be sent.
 pub(super) fn plan(trees: &Trees) -> Vec<Operation> {
     let here = TargetSide { folder: local_folder, is_taken: is_taken_here, make: Action::MakeLocal };
     let operations = here.repeat_moves(trees, moved_there(trees), |to| Action::MoveLocal { to });
-    if !operations.is_empty() {
+    if !operations.is_empty() || trees.is_read_only {
         return operations;
     }
     let there = TargetSide { folder: remote_folder, is_taken: is_taken_there, make: Action::MakeRemote };

@@ -68,7 +68,8 @@ impl Drive {
         self.make_parents(path)?;
         let (rev, id) = (self.next(), existing.map_or_else(|| self.next(), |existing| existing.id));
         self.kept.insert(hash.to_owned());
-        let file = RemoteFile { rev, bytes: 1, hash: Some(hash.to_owned()), date: None, executable: None };
+        let file =
+            RemoteFile { rev, bytes: 1, hash: Some(hash.to_owned()), date: None, executable: None, private: false };
         let entry = Remote { path: path.to_owned(), id, item: RemoteItem::File(file) };
         self.entries.insert(key(path), entry.clone());
         Some(entry)

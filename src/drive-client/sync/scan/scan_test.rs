@@ -4,7 +4,7 @@ use std::os::unix::fs::symlink;
 
 use super::{scan, stamp};
 use crate::sync::excluded::Excluded;
-use crate::sync::tree::{LocalFile, Proof, Stamp, Trees};
+use crate::sync::tree::{LocalFile, Proof, Stamp, Synced, SyncedItem, Trees};
 
 fn seen(trees: &Trees) -> Vec<&str> {
     trees.local.values().map(|local| local.path.as_str()).collect()
@@ -70,4 +70,28 @@ fn what_is_written_to_all_the_time_is_not_read_all_the_time() {
     file.set_len(1).unwrap();
     assert!(!scan(dir.path(), "", &excluded, &mut trees).unwrap());
     assert_eq!((seen(&trees), trees.busy.len()), (vec!["machine.img"], 0));
+}
+
+#[test]
+fn a_file_that_is_being_saved_is_not_missing() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut trees, excluded) = (Trees::default(), Excluded::new(&[], false).unwrap());
+    for name in ["keys.kdbx", "plan.xlsx", "gone.txt"] {
+        std::fs::write(dir.path().join(name), "").unwrap();
+    }
+    scan(dir.path(), "", &excluded, &mut trees).unwrap();
+    for (key, local) in &trees.local {
+        let item = SyncedItem::File { rev: "1".into(), local: local.file().unwrap().clone() };
+        let (local_path, remote_path) = (key.clone(), key.clone());
+        trees
+            .synced
+            .insert(key.clone(), Synced { local_path, remote_path, identity: local.identity, id: key.clone(), item });
+    }
+    std::fs::write(dir.path().join("keys.kdbx.tmp"), "new").unwrap();
+    std::fs::rename(dir.path().join("plan.xlsx"), dir.path().join("5D3A9F10.tmp")).unwrap();
+    std::fs::remove_file(dir.path().join("keys.kdbx")).unwrap();
+    std::fs::remove_file(dir.path().join("gone.txt")).unwrap();
+    scan(dir.path(), "", &excluded, &mut trees).unwrap();
+    let held = ["keys.kdbx", "plan.xlsx", "gone.txt"].map(|name| trees.unsyncable.contains_key(name));
+    assert_eq!(held, [true, trees.synced["plan.xlsx"].identity.is_some(), false]);
 }

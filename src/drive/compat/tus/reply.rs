@@ -196,6 +196,7 @@ fn file_metadata(header: &str) -> error::Result<FileMetadata> {
         mime_type: take(&["filetype", "mime_type", "type"]),
         content_hash: None,
         executable: None,
+        private: None,
     })
 }
 

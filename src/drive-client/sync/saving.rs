@@ -1,0 +1,49 @@
+//! Files that a program is in the middle of saving: it has deleted or renamed the old file, and the new one has not got
+//! the name yet. Taking that for a deletion or a move would end the file's history, links and shares.
+
+use std::fs::Metadata;
+use std::time::Duration;
+
+use crate::sync::plan::{Action, Operation};
+use crate::sync::scan::{identity, stamp};
+use crate::sync::tree::{Identity, SECOND_NS, Trees, key};
+
+/// A file that has left its name is looked for again after this time.
+pub const RETURN_TIME: Duration = Duration::from_secs(1);
+/// A temporary file that has not changed for this time was left behind.
+const TEMPORARY_LIFE_NS: i64 = 600 * SECOND_NS;
+
+/// A temporary file that is in use.
+pub struct Temporary {
+    path: String,
+    identity: Option<Identity>,
+}
+
+impl Temporary {
+    pub fn of(path: &str, metadata: &Metadata, now_ns: i64) -> Option<Self> {
+        let is_in_use = metadata.is_file() && now_ns.saturating_sub(stamp(metadata).changed_ns) < TEMPORARY_LIFE_NS;
+        is_in_use.then(|| Self { path: path.to_owned(), identity: identity(metadata) })
+    }
+}
+
+/// Leaves a missing file alone while it has a temporary name, or its new contents are written to `NAME.tmp`.
+pub fn hold(trees: &mut Trees, temporary: &[Temporary]) {
+    let missing = trees.synced.iter().filter(|(at, synced)| !synced.is_folder() && !trees.local.contains_key(*at));
+    for (at, synced) in missing {
+        let is_of_it = |file: &&Temporary| {
+            let is_renamed = file.identity.is_some() && file.identity == synced.identity;
+            is_renamed || file.path.strip_suffix(".tmp").is_some_and(|stem| key(stem) == *at)
+        };
+        if let Some(file) = temporary.iter().find(is_of_it) {
+            let why = format!("{}: a program seems to be saving it through {}", synced.local_path, file.path);
+            trees.unsyncable.entry(at.clone()).or_insert(why);
+        }
+    }
+}
+
+/// Returns whether the operation takes a file from its name in the drive.
+pub fn takes_name(trees: &Trees, operation: &Operation) -> bool {
+    matches!(operation.action, Action::RemoveRemote | Action::MoveRemote { .. })
+        && !trees.local.contains_key(&operation.key)
+        && trees.remote.get(&operation.key).is_some_and(|remote| !remote.is_folder())
+}
