@@ -5,6 +5,7 @@ use clap::Subcommand;
 
 use onggi_admin::message::Users;
 use onggi_admin::message::lost::{DeclareLost, LostItem, LostPage};
+use onggi_base::text::counted;
 use onggi_client::https::AdminClient;
 use onggi_client::output;
 use onggi_client::store::repeated;
@@ -58,7 +59,11 @@ async fn list(client: &AdminClient, json: bool) -> Result<()> {
     } else if unchecked.is_empty() {
         println!("Nothing is lost.");
     }
-    ensure!(unchecked.is_empty(), "the data of the {} users named above could not be checked", unchecked.len());
+    ensure!(
+        unchecked.is_empty(),
+        "the data of the {} named above could not be checked",
+        counted(unchecked.len(), "user", "users")
+    );
     Ok(())
 }
 

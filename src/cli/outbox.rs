@@ -8,6 +8,7 @@ use onggi_admin::message::{
     SentAgain,
 };
 use onggi_base::percent::segment;
+use onggi_base::text::counted;
 use onggi_client::https::AdminClient;
 use onggi_client::output;
 use onggi_client::progress::{self, Line};
@@ -40,7 +41,7 @@ fn print_drives(drives: &RegionDrives) {
     let row = |drive: &RegionDrive| {
         let state = match drive.problems.len() {
             0 => "syncing".into(),
-            problems => format!("{problems} entries cannot be replicated"),
+            problems => format!("{} cannot be replicated", counted(problems, "entry", "entries")),
         };
         vec![drive.user.clone(), drive.region.clone(), state]
     };
@@ -130,8 +131,9 @@ pub async fn verify(client: &AdminClient, bucket: &str, region: Option<String>, 
     match verified.iter().map(|(_, compared)| differences(compared).count()).sum::<usize>() {
         0 => Ok(()),
         count => bail!(
-            "{count} versions differ. Recent changes may still be on their way; `onggi admin region resync` sends all versions again. \
-             Versions that exist only there were written there, or permanently deleted here"
+            "{}. Recent changes may still be on their way; `onggi admin region resync` sends all versions again. \
+             Versions that exist only there were written there, or permanently deleted here",
+            counted(count, "version differs", "versions differ")
         ),
     }
 }
@@ -150,7 +152,11 @@ async fn compare(client: &AdminClient, outbox: &Outbox, line: &mut Line) -> Resu
         all.different.extend(page.different);
         all.next = page.next;
         let count = differences(&all).count();
-        line.show(format!("{}: {} versions compared, {count} differ", place(outbox), all.versions_seen));
+        line.show(format!(
+            "{}: {} compared, {count} different",
+            place(outbox),
+            counted(all.versions_seen, "version", "versions")
+        ));
         if all.next.is_none() {
             return Ok(all);
         }
@@ -167,7 +173,8 @@ fn differences(compared: &ComparedOutbox) -> impl Iterator<Item = (&ObjectVersio
 fn print_compared(to: &str, compared: &ComparedOutbox) {
     let ComparedOutbox { versions_seen, missing, extra, different, .. } = compared;
     println!(
-        "{to}: {versions_seen} versions compared, {} missing there, {} only there, {} different",
+        "{to}: {} compared, {} missing there, {} only there, {} different",
+        counted(versions_seen, "version", "versions"),
         missing.len(),
         extra.len(),
         different.len()

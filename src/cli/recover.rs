@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
 use onggi_admin::root_credentials;
+use onggi_base::text::counted;
 use onggi_client::output;
 use onggi_cluster::id::NodeId;
 use onggi_cluster::recovery::{self, DiskReport, Plan};
@@ -201,7 +202,10 @@ fn description(plan: &Plan) -> String {
         text +=
             &format!("group {} is lost, because all of its nodes are lost: {}\n", group.group, numbers(&group.voters));
     }
-    text += &format!("{} groups have a majority and are not changed\n", plan.untouched.len());
+    text += &format!(
+        "{} not changed\n",
+        counted(plan.untouched.len(), "group has a majority and is", "groups have a majority and are")
+    );
     if !rows.is_empty() {
         text += "`onggi recover apply` permanently discards writes after these entries, and data that only the lost disks had.\n";
     }

@@ -4,6 +4,7 @@ use anyhow::Result;
 use clap::Subcommand;
 
 use onggi_admin::message::Scrub;
+use onggi_base::text::counted;
 use onggi_client::https::AdminClient;
 use onggi_client::output;
 
@@ -32,7 +33,11 @@ pub async fn run(client: &AdminClient, command: ScrubCommand, json: bool) -> Res
 }
 
 pub fn sentence(scrub: &Scrub) -> String {
-    let found = format!("{} verified, {} damaged chunks found", output::bytes(scrub.bytes), scrub.errors);
+    let found = format!(
+        "{} verified, {} found",
+        output::bytes(scrub.bytes),
+        counted(scrub.errors, "damaged chunk", "damaged chunks")
+    );
     match (scrub.running, scrub.finished_ms) {
         (true, _) => format!(
             "running since {}: {} of {} extents, {found}",

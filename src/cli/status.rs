@@ -4,6 +4,7 @@ use anyhow::Result;
 
 use crate::cli::scrub;
 use onggi_admin::message::{LocalDisk, Status};
+use onggi_base::text::counted;
 use onggi_client::https::AdminClient;
 use onggi_client::{output, progress};
 
@@ -27,7 +28,7 @@ pub async fn run(client: &AdminClient, json: bool) -> Result<()> {
         ("room", format!("{} more for users, as {}", output::bytes(status.safety.room_bytes), status.safety.code)),
         ("safety", safety(&status)),
         ("groups", format!("{}, {led} led by this node", status.groups.len())),
-        ("chunks", format!("{} in {} extents", status.chunks.chunks, status.chunks.extents)),
+        ("chunks", format!("{} in {}", status.chunks.chunks, counted(status.chunks.extents, "extent", "extents"))),
         (
             "bytes",
             format!(
@@ -36,10 +37,17 @@ pub async fn run(client: &AdminClient, json: bool) -> Result<()> {
                 output::bytes(status.chunks.dead_bytes)
             ),
         ),
-        ("damaged", format!("{} chunks", status.chunks.damaged_chunks)),
+        ("damaged", counted(status.chunks.damaged_chunks, "chunk", "chunks")),
         ("repair", repair(&status)),
         ("scrub", scrub::sentence(&status.scrub)),
-        ("sweep", format!("{} blobs freed, {} still in their grace period", status.sweep.freed, status.sweep.waiting)),
+        (
+            "sweep",
+            format!(
+                "{} freed, {} still in their grace period",
+                counted(status.sweep.freed, "blob", "blobs"),
+                status.sweep.waiting
+            ),
+        ),
     ];
     for (name, value) in rows {
         println!("{name:<8}  {value}");
@@ -100,7 +108,10 @@ fn safety(status: &Status) -> String {
         text.push_str(&format!(" (the aim is {})", safety.failures_to_tolerate));
     }
     if safety.volumes_away > 0 {
-        text.push_str(&format!("; {} volumes cannot be read: all of their disks are down", safety.volumes_away));
+        text.push_str(&format!(
+            "; {} disks are down",
+            counted(safety.volumes_away, "volume cannot be read: all of its", "volumes cannot be read: all of their")
+        ));
     }
     if safety.volumes_moving > 0 {
         let (bytes, time) = (output::bytes(safety.bytes_moving), progress::duration(safety.seconds_left));
@@ -116,8 +127,8 @@ fn repair(status: &Status) -> String {
             "some data may be missing: see `onggi admin lost list`".to_string()
         }
         (0, 0) => "no data is missing".to_string(),
-        (0, volumes) => format!("{volumes} volumes are being copied"),
-        (blobs, _) => format!("{blobs} blobs, {} missing", output::bytes(repair.bytes_left)),
+        (0, volumes) => counted(volumes, "volume is being copied", "volumes are being copied"),
+        (blobs, _) => format!("{}, {} missing", counted(blobs, "blob", "blobs"), output::bytes(repair.bytes_left)),
     };
     let mut text = format!("{left}; {} in the queue, {}/s", repair.queued, output::bytes(repair.bytes_per_second));
     if repair.unrepairable > 0 {

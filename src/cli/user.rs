@@ -7,6 +7,7 @@ use clap::Subcommand;
 use onggi_admin::message::{CreateUser, HandOver, Handover, RateLimitKind, UpdateUser, User, Users};
 use onggi_base::config::setting::{ByteSize, Setting};
 use onggi_base::percent::segment;
+use onggi_base::text::counted;
 use onggi_client::https::AdminClient;
 use onggi_client::{output, password};
 use onggi_cluster::id::UserId;
@@ -143,9 +144,9 @@ async fn hand_over(client: &AdminClient, name: &str, to: String, json: bool) -> 
         }
         if std::io::stderr().is_terminal() {
             eprintln!(
-                "copied {} of {} files, {} of {}",
+                "copied {} of {}, {} of {}",
                 now.files_done,
-                now.files,
+                counted(now.files, "file", "files"),
                 output::bytes(now.bytes_done),
                 output::bytes(now.bytes)
             );

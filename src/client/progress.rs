@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use indicatif::{ProgressBar, ProgressStyle};
 use onggi_admin::message::{Copy, Moves};
+use onggi_base::text::counted;
 use parking_lot::Mutex;
 
 use crate::output;
@@ -39,9 +40,11 @@ pub fn left(moves: &Moves) -> String {
     };
     let mut text = match (moves.groups_left, moves.volumes_left) {
         (0, 0) => return format!("nothing{waits}"),
-        (groups, 0) => format!("{groups} groups"),
-        (0, volumes) => format!("{volumes} volumes"),
-        (groups, volumes) => format!("{groups} groups, {volumes} volumes"),
+        (groups, 0) => counted(groups, "group", "groups"),
+        (0, volumes) => counted(volumes, "volume", "volumes"),
+        (groups, volumes) => {
+            format!("{}, {}", counted(groups, "group", "groups"), counted(volumes, "volume", "volumes"))
+        }
     };
     if let Some(bytes) = moves.bytes_left {
         text.push_str(&format!(", {}", output::bytes(bytes)));
@@ -188,6 +191,7 @@ mod tests {
             "4 groups, 3.0 MiB, about 1m 10s at 2.0 KiB/s"
         );
         assert_eq!(left(&Moves { volumes_left: 7, ..Moves::default() }), "7 volumes");
+        assert_eq!(left(&Moves { volumes_left: 1, ..Moves::default() }), "1 volume");
         let waiting = Moves { volumes_left: 7, disks_missing: 1, ..Moves::default() };
         assert_eq!(left(&waiting), "7 volumes; waits for 1 more disk or machine");
         assert_eq!(left(&Moves::default()), "nothing");

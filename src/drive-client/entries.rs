@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
+use onggi_base::text::counted;
 use onggi_client::output;
 use onggi_services::drive::name;
 use serde_json::{Value, json};
@@ -69,7 +70,7 @@ pub async fn list(client: &DriveClient, path: &str, recursive: bool, json: bool)
             vec![
                 output::bytes(folder.bytes),
                 String::new(),
-                format!("{} files", folder.files),
+                counted(folder.files, "file", "files"),
                 format!("{}/", folder.path),
             ]
         }

@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use anyhow::{Error, Result};
+use onggi_base::text::counted;
 use onggi_client::output::{self, Incomplete};
 use serde_json::{Value, json};
 
@@ -65,7 +66,7 @@ impl Report {
         } else {
             left_out.iter().for_each(|(path, why)| eprintln!("skipped: {path}: {why}"));
             failed.iter().for_each(|(path, error)| eprintln!("not {what}: {path}: {error:#}"));
-            println!("{files} files, {}", output::bytes(bytes));
+            println!("{}, {}", counted(files, "file", "files"), output::bytes(bytes));
         }
         if failed.is_empty() {
             return Ok(());
@@ -77,7 +78,7 @@ impl Report {
             document
         };
         let others = if is_over { "; the others were not tried" } else { "" };
-        let message = format!("{} of {all} files could not be {what}{others}", failed.len());
+        let message = format!("{} of {} could not be {what}{others}", failed.len(), counted(all, "file", "files"));
         Err(Incomplete { message, failed: failed.iter().map(document).collect() }.into())
     }
 }

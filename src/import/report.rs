@@ -4,6 +4,7 @@ use anyhow::{Result, ensure};
 use parking_lot::Mutex;
 use serde::Serialize;
 
+use onggi_base::text::counted;
 use onggi_client::output;
 use onggi_client::progress::Line;
 use onggi_client::store::is_passing;
@@ -93,7 +94,7 @@ impl Counts {
         ];
         let others: String =
             others.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!(", {count} {what}")).collect();
-        format!("{copied} versions copied ({}){others}", output::bytes(self.copied_bytes))
+        format!("{} copied ({}){others}", counted(copied, "version", "versions"), output::bytes(self.copied_bytes))
     }
 }
 

@@ -7,6 +7,7 @@ use onggi_admin::message::Status;
 use onggi_admin::message::hosts::{Alarm, Severity};
 use onggi_base::observability::export;
 use onggi_base::observability::recent::{Finished, unix_ms};
+use onggi_base::text::counted;
 use onggi_cluster::clock::ClockStatus;
 
 use crate::clock;
@@ -37,7 +38,12 @@ pub fn firing(status: &Status, signs: &Signs) -> Vec<Alarm> {
         fire(true, Page, "OnggiDriveFull", &format!("the disk of node {} ({}) is full", disk.node, disk.data_dir));
     }
     let groups = signs.groups_without_majority;
-    fire(groups > 0, Page, "OnggiNoMajority", &format!("{groups} groups have no majority: bring the nodes back"));
+    fire(
+        groups > 0,
+        Page,
+        "OnggiNoMajority",
+        &format!("{} no majority: bring the nodes back", counted(groups, "group has", "groups have")),
+    );
     fire(status.repair_is_held, Page, "OnggiRepairHeld", "so many nodes look gone that nothing is repaired");
     let lost = "no good copy of some bytes was found; the log of this machine names the objects";
     fire(status.repair.unrepairable > 0, Page, "OnggiBytesLost", lost);
@@ -67,7 +73,7 @@ pub fn firing(status: &Status, signs: &Signs) -> Vec<Alarm> {
         dropped > 0,
         Ticket,
         "OnggiAuditLost",
-        &format!("{dropped} entries of the audit log were lost since the start"),
+        &format!("the audit log has lost {} since the start", counted(dropped, "entry", "entries")),
     );
     alarms.sort_by_key(|alarm| alarm.severity);
     alarms
