@@ -125,6 +125,23 @@ async fn what_cannot_be_seen_is_not_deleted() {
 }
 
 #[tokio::test]
+async fn a_file_that_is_saved_under_other_names_stays_the_same_file() {
+    let node = Node::start(&[]);
+    let ana = Client::of(&node, "ana").await;
+    let one = Machine::of(&node, "ana", "one");
+    let stored = ana.put("/Docs/plan.txt", "", b"old").await.ok();
+    one.sync();
+    one.write("plan.txt.tmp", b"new");
+    fs::rename(one.at("plan.txt"), one.at("plan.txt~")).unwrap();
+    assert!(error_of(&one.run_sync()).contains("seems to be saving it"));
+    fs::rename(one.at("plan.txt.tmp"), one.at("plan.txt")).unwrap();
+    one.sync();
+    let saved = ana.call("/files/metadata", json!({ "path": "/Docs/plan.txt" })).await.ok();
+    assert_eq!((&saved["id"], &saved["revisions"]), (&stored["id"], &json!(2)));
+    assert_eq!(ana.paths("/Docs").await, ["/Docs/plan.txt"]);
+}
+
+#[tokio::test]
 async fn a_link_leads_nowhere() {
     let node = Node::start(&[]);
     let ana = Client::of(&node, "ana").await;

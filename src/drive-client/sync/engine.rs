@@ -166,7 +166,13 @@ impl Engine {
     /// Updates the trees of both sides. Returns whether something changed during the scan.
     async fn look(&mut self) -> Result<bool> {
         self.disk.check()?;
+        let was_listed = self.remote.cursor().is_some();
         self.remote.read_ignore_file(self.disk.dir())?;
+        if was_listed && self.remote.cursor().is_none() {
+            // While an editor saves the ignore file, it is missing or empty for a moment.
+            tokio::time::sleep(RETURN_TIME).await;
+            self.remote.read_ignore_file(self.disk.dir())?;
+        }
         self.remote.refresh(&self.client, &mut self.trees.remote).await?;
         self.trees.is_read_only = sharing::is_read_only(&self.client).await?;
         self.disk.follow_role(&self.trees.synced, self.trees.is_read_only)?;

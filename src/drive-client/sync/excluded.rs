@@ -105,6 +105,9 @@ impl Patterns {
     }
 
     fn has(&self, path: &str) -> bool {
+        if self.names.is_empty() && self.paths.is_empty() {
+            return false;
+        }
         let path = folded(path);
         let path = path.as_str();
         let is_named = |name: &str| self.names.iter().any(|pattern| pattern.matches_with(name, OPTIONS));
