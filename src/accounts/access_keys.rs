@@ -83,11 +83,8 @@ pub async fn list(
 ) -> Result<Response> {
     let access_keys = accounts.identity.own_access_keys(&caller).await?.into_iter().map(|entry| {
         let KeyEntry { key, rights, expires_ms, maker } = entry;
-        let (policy, iam_user) = match rights {
-            None => (None, None),
-            Some(KeyRights::Policy(document)) => (Some(document), None),
-            Some(KeyRights::IamUser(name)) => (None, Some(name)),
-        };
+        let policy = rights.as_ref().and_then(KeyRights::policy).map(str::to_owned);
+        let iam_user = rights.as_ref().and_then(KeyRights::iam_user).map(str::to_owned);
         AccessKey {
             access_key: key.access_key,
             name: key.description,

@@ -139,6 +139,9 @@ fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decisio
         SystemChange::CreateKeyAsAdmin { key, rights, expires_ms, maker } => {
             account::apply::create_key_as_admin(draft, key, rights.clone(), *expires_ms, maker)
         }
+        SystemChange::ReplaceKey { key, rights, expires_ms } => {
+            account::iam::replace_key(draft, key, rights.clone(), *expires_ms)
+        }
         SystemChange::SetMasterKeys(record) => crate::master_keys::set(draft, record),
         SystemChange::ChangeNamedKey { name, change } => named_key::change(draft, name, change),
         SystemChange::SetRateLimit(limit) => crate::rate_limit::set(draft, limit),

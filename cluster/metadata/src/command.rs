@@ -68,6 +68,7 @@ impl Change {
                     | SystemChange::ChangeIamUser { .. }
                     | SystemChange::CreateLimitedKey { .. }
                     | SystemChange::CreateKeyAsAdmin { .. }
+                    | SystemChange::ReplaceKey { .. }
             ),
             Self::Owner { change, .. } | Self::DatedOwner { change, .. } => match change {
                 OwnerChange::Tree { change, .. }

@@ -141,6 +141,7 @@ static TABLE: &[Row] = &[
             "Create.id",
             "IamUpdate.name",
             "KeyRights.IamUser",
+            "IamUserWithin.name",
             "IamPolicy.name",
             "DeletePolicy.policy",
             "ManagedPolicy.version",
@@ -165,7 +166,14 @@ static TABLE: &[Row] = &[
     row(
         "the policy",
         IAM_POLICY_BYTES,
-        &["KeyRights.Policy", "IamPolicy.document", "Role.trust", "SetTrust.trust", "AddVersion.document"],
+        &[
+            "KeyRights.Policy",
+            "IamUserWithin.policy",
+            "IamPolicy.document",
+            "Role.trust",
+            "SetTrust.trust",
+            "AddVersion.document",
+        ],
     ),
     row("the description of the role", characters(1000), &["Create.description", "IamUpdate.description"]),
     row(

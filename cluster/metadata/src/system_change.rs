@@ -176,6 +176,9 @@ pub enum SystemChange {
     #[tag(95)]
     CreateKeyAsAdmin { key: AccessKeyRecord, rights: Option<KeyRights>, expires_ms: Option<u64>, maker: String },
     /// Needs format level 3.
+    #[tag(140)]
+    ReplaceKey { key: AccessKeyRecord, rights: Option<KeyRights>, expires_ms: Option<u64> },
+    /// Needs format level 3.
     #[tag(96)]
     SetMasterKeys(MasterKeysRecord),
     /// Needs format level 3. A record without rates removes the limit.

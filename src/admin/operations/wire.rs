@@ -26,11 +26,8 @@ pub fn user(record: UserRecord) -> User {
 }
 
 pub fn key(KeyEntry { key, rights, expires_ms, maker }: KeyEntry) -> Key {
-    let (policy, iam_user) = match rights {
-        None => (None, None),
-        Some(KeyRights::Policy(document)) => (Some(document), None),
-        Some(KeyRights::IamUser(name)) => (None, Some(name)),
-    };
+    let policy = rights.as_ref().and_then(KeyRights::policy).map(str::to_owned);
+    let iam_user = rights.as_ref().and_then(KeyRights::iam_user).map(str::to_owned);
     Key {
         access_key: key.access_key,
         enabled: key.enabled,

@@ -457,8 +457,5 @@ fn no_such_key() -> Fault {
 
 /// Returns the IAM user of a key, or the owner of the account.
 fn user_of<'a>(entry: &'a KeyEntry, caller: &'a Principal) -> &'a str {
-    match &entry.rights {
-        Some(KeyRights::IamUser(name)) => name,
-        Some(KeyRights::Policy(_)) | None => &caller.name,
-    }
+    entry.rights.as_ref().and_then(KeyRights::iam_user).unwrap_or(&caller.name)
 }

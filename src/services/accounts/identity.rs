@@ -25,9 +25,12 @@ use crate::short_cache::ShortCache;
 mod limited;
 mod sessions;
 
+pub use limited::{ALL_RIGHTS, KeyEntry, KeyTerms, NewIamUser};
 use limited::{FoundKey, FoundLimits};
-pub use limited::{KeyEntry, KeyTerms, NewIamUser};
 pub use sessions::{SESSION_KEY_PREFIX, SessionClaims, SessionParent, SessionRole, SessionTerms, TemporaryCredentials};
+
+/// The description of the access key that a cluster was created with. Root can sign in by its name.
+pub const ROOT_KEY: &str = "root";
 
 #[derive(Clone)]
 pub struct IdentityService {
@@ -116,7 +119,7 @@ impl IdentityService {
     /// Creates the root user with this key in a new cluster. If this was done before, changes nothing and returns
     /// `Before`.
     pub async fn initialize(&self, cluster_name: &str, root_key: &KeyPair) -> Result<Initialized> {
-        let root_key = self.sealed(UserId::ROOT, root_key, "root")?;
+        let root_key = self.sealed(UserId::ROOT, root_key, ROOT_KEY)?;
         let change = SystemChange::InitializeCluster { cluster_name: cluster_name.to_owned(), root_key };
         match self.commit(change).await {
             Ok(_) => Ok(Initialized::Now),

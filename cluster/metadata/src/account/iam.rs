@@ -15,7 +15,7 @@ pub use list::{IdentityPage, ListIdentities, list_identities, list_linked};
 
 use std::collections::BTreeSet;
 
-use super::{AccessKeyRecord, query};
+use super::{AccessKeyRecord, KeyMakerRecord, apply, query};
 use crate::apply::{Decision, Draft};
 use crate::error::Result;
 use crate::field::{Field, Record};
@@ -27,6 +27,7 @@ use crate::limits::{
 };
 use crate::object::Pairs;
 use crate::outcome::{Outcome, Refusal};
+use crate::rate_limit::RateLimitRecord;
 use crate::replication::query::rows;
 use crate::view::{MetadataView, record};
 
@@ -47,6 +48,26 @@ pub enum KeyRights {
     /// The policies of the account's IAM user with this name.
     #[tag(1)]
     IamUser(String),
+    /// Needs format level 3. What both the IAM user's policies and the key's own allow.
+    #[tag(2)]
+    IamUserWithin { name: String, policy: String },
+}
+
+impl KeyRights {
+    pub fn iam_user(&self) -> Option<&str> {
+        match self {
+            Self::IamUser(name) | Self::IamUserWithin { name, .. } => Some(name),
+            Self::Policy(_) => None,
+        }
+    }
+
+    /// Returns the key's own policy.
+    pub fn policy(&self) -> Option<&str> {
+        match self {
+            Self::Policy(policy) | Self::IamUserWithin { policy, .. } => Some(policy),
+            Self::IamUser(_) => None,
+        }
+    }
 }
 
 /// An identity within an account, which has no buckets of its own, or a policy that identities share.
@@ -312,7 +333,7 @@ pub(crate) fn create_limited_key(draft: &mut Draft<'_>, limited: &LimitedKeyReco
     if !draft.exists(&SystemSpace.user(key.user))? {
         return Err(Refusal::NoSuchUser.into());
     }
-    if let KeyRights::IamUser(name) = rights
+    if let Some(name) = rights.iam_user()
         && !draft.exists(&SystemSpace.iam_user(key.user, name))?
     {
         return Err(Refusal::NoSuchIamUser.into());
@@ -320,7 +341,7 @@ pub(crate) fn create_limited_key(draft: &mut Draft<'_>, limited: &LimitedKeyReco
     if query::is_key_taken(draft.view(), &key.access_key)? {
         return Err(Refusal::AccessKeyExists.into());
     }
-    if matches!(rights, KeyRights::IamUser(_)) {
+    if rights.iam_user().is_some() {
         if !index::ensure(draft, key.user)? {
             return Ok(Outcome::Unfinished);
         }
@@ -332,6 +353,37 @@ pub(crate) fn create_limited_key(draft: &mut Draft<'_>, limited: &LimitedKeyReco
     draft.put_mark(SystemSpace.user_limited_key(key.user, &key.access_key));
     index::add_key(draft, limited)?;
     Ok(Outcome::Done)
+}
+
+/// Gives a key of the same user another secret or other limits. It keeps its rate limit and its maker.
+pub(crate) fn replace_key(
+    draft: &mut Draft<'_>,
+    key: &AccessKeyRecord,
+    rights: Option<KeyRights>,
+    expires_ms: Option<u64>,
+) -> Decision<Outcome> {
+    let name = key.access_key.as_str();
+    let standing =
+        limited_key(draft.view(), name)?.map(|limited| limited.key).or(query::access_key(draft.view(), name)?);
+    if standing.is_none_or(|standing| standing.user != key.user) {
+        return Err(Refusal::NoSuchAccessKey.into());
+    }
+    if !index::ensure(draft, key.user)? {
+        return Ok(Outcome::Unfinished);
+    }
+    let rate: Option<RateLimitRecord> = draft.get(&SystemSpace.key_rate(name))?;
+    let maker: Option<KeyMakerRecord> = draft.get(&SystemSpace.key_maker(name))?;
+    apply::delete_access_key(draft, name)?;
+    if let Some(rate) = rate {
+        draft.put(SystemSpace.key_rate(name), &rate);
+    }
+    if let Some(maker) = maker {
+        draft.put(SystemSpace.key_maker(name), &maker);
+    }
+    match rights {
+        Some(rights) => create_limited_key(draft, &LimitedKeyRecord { key: key.clone(), rights, expires_ms }),
+        None => apply::create_access_key(draft, key),
+    }
 }
 
 /// Returns whether there is such a limited key.
@@ -368,7 +420,7 @@ pub(super) fn delete_account(draft: &mut Draft<'_>, account: UserId) -> Decision
 impl LimitedKeyRecord {
     /// Returns whether the key belongs to this IAM user.
     pub fn is_of(&self, iam_user: &str) -> bool {
-        matches!(&self.rights, KeyRights::IamUser(name) if name == iam_user)
+        self.rights.iam_user() == Some(iam_user)
     }
 }
 

@@ -121,6 +121,7 @@ fn accounts(bed: &mut Bed) {
         expires_ms: None,
         maker: any(),
     });
+    bed.flat(SystemChange::ReplaceKey { key: access_key("two", ANN), rights: None, expires_ms: None });
     bed.flat(SystemChange::SetPassword(SetPassword { user: ANN, expected: None, ..any() }));
     bed.flat(vouch("ben"));
     bed.flat(SystemChange::SetMasterKeys(MasterKeysRecord { step: 1, ..any() }));

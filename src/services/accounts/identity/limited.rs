@@ -15,7 +15,7 @@ use onggi_storage_engine::format::Level;
 use crate::access::key_limits::{KeyLimits, Reach};
 use crate::access::policy::Policy;
 use crate::access::policy::pins::{self, Pinned};
-use crate::access::principal::{Principal, identity_arn};
+use crate::access::principal::{Principal, Secret, identity_arn};
 use crate::access::trust::Trust;
 use crate::accounts::identity::IdentityService;
 use crate::error::{Error, Result};
@@ -74,9 +74,9 @@ impl FoundKey {
         let limits = match rights {
             None => None,
             Some(rights) => {
-                let iam_user = match &rights {
-                    KeyRights::IamUser(name) => iam::iam_identity(view, key.user, name)?,
-                    KeyRights::Policy(_) => None,
+                let iam_user = match rights.iam_user() {
+                    Some(name) => iam::iam_identity(view, key.user, name)?,
+                    None => None,
                 };
                 Some(FoundLimits { rights, expires_ms, iam_user })
             }
@@ -93,7 +93,10 @@ impl FoundLimits {
         let limits = match (self.rights, self.iam_user) {
             (KeyRights::Policy(document), _) => KeyLimits::of_key(&document),
             (KeyRights::IamUser(_), Some(user)) => KeyLimits::of_iam_user(user),
-            (KeyRights::IamUser(_), None) => return Err(Error::Disabled),
+            (KeyRights::IamUserWithin { policy, .. }, Some(user)) => {
+                KeyLimits::of_iam_user(user).and_then(|limits| limits.and(&policy))
+            }
+            (KeyRights::IamUser(_) | KeyRights::IamUserWithin { .. }, None) => return Err(Error::Disabled),
         };
         limits.map_err(|fault| {
             tracing::warn!(%fault, "a stored policy is not understood, so its access key is refused");
@@ -147,7 +150,7 @@ impl KeyTerms {
 }
 
 /// For a key whose only limit is its end.
-const ALL_RIGHTS: &str = r#"{"Statement":[{"Effect":"Allow","Action":"*","Resource":"*"}]}"#;
+pub const ALL_RIGHTS: &str = r#"{"Statement":[{"Effect":"Allow","Action":"*","Resource":"*"}]}"#;
 
 impl IdentityService {
     /// Creates an access key that may do what the policy allows. Its secret cannot be shown again.
@@ -174,11 +177,7 @@ impl IdentityService {
         admin: Option<&Principal>,
     ) -> Result<()> {
         let key = self.sealed(user, pair, description)?;
-        match &rights {
-            Some(KeyRights::Policy(policy)) => self.check_policy(policy).await?,
-            Some(KeyRights::IamUser(_)) => self.metadata.require_level(Level(2)).await?,
-            None => {}
-        }
+        self.check_rights(rights.as_ref()).await?;
         let maker = admin.filter(|admin| admin.user != user && self.metadata.level() >= Level(3));
         let change = match (maker, rights) {
             (Some(maker), rights) => {
@@ -190,6 +189,35 @@ impl IdentityService {
             (None, None) => SystemChange::CreateAccessKey { key },
         };
         self.commit(change).await.map(drop)
+    }
+
+    /// Changes a key at once. Without a `secret`, it keeps its own.
+    pub async fn replace_key(
+        &self,
+        mut key: AccessKeyRecord,
+        secret: Option<Secret>,
+        (rights, expires_ms): (Option<KeyRights>, Option<u64>),
+    ) -> Result<()> {
+        self.require_level(Level(3)).await?;
+        self.check_rights(rights.as_ref()).await?;
+        if let Some(secret) = secret {
+            let pair = KeyPair { access_key: key.access_key.clone(), secret };
+            key.sealed_secret = self.sealed(key.user, &pair, "")?.sealed_secret;
+            self.end_password_of(&key.access_key, None).await?;
+        }
+        self.commit(SystemChange::ReplaceKey { key, rights, expires_ms }).await.map(drop)
+    }
+
+    async fn check_rights(&self, rights: Option<&KeyRights>) -> Result<()> {
+        match rights {
+            Some(KeyRights::Policy(policy)) => self.check_policy(policy).await,
+            Some(KeyRights::IamUser(_)) => self.require_level(Level(2)).await,
+            Some(KeyRights::IamUserWithin { policy, .. }) => {
+                self.require_level(Level(3)).await?;
+                self.check_policy(policy).await
+            }
+            None => Ok(()),
+        }
     }
 
     /// Checks the policy of an identity, a key or a session, and that all nodes understand it.
@@ -258,7 +286,7 @@ impl IdentityService {
     }
 
     /// Returns an IAM user or role with all policies that count for it.
-    pub(super) async fn iam_identity(&self, account: UserId, name: &str) -> Result<IamUserRecord> {
+    pub async fn iam_identity(&self, account: UserId, name: &str) -> Result<IamUserRecord> {
         let name = name.to_owned();
         let user = self.metadata.read_system(move |view| iam::iam_identity(view, account, &name)).await?;
         user.ok_or(Error::Refused(Refusal::NoSuchIamUser))

@@ -10,7 +10,7 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use onggi_storage_engine::format::Level;
 
-use super::{IamKind, IamUserRecord, KeyRights, LimitedKeyRecord, limited_key, limited_key_names};
+use super::{IamKind, IamUserRecord, LimitedKeyRecord, limited_key, limited_key_names};
 use crate::apply::Draft;
 use crate::error::Result;
 use crate::field::{Field, Record};
@@ -71,10 +71,7 @@ fn may_be_unpinned(trust: &str) -> bool {
 }
 
 fn term_of_key(key: &LimitedKeyRecord) -> String {
-    match &key.rights {
-        KeyRights::IamUser(name) => Term::KeyOf(Some(name)).text(),
-        KeyRights::Policy(_) => Term::KeyOf(None).text(),
-    }
+    Term::KeyOf(key.rights.iam_user()).text()
 }
 
 // ---- queries ----

@@ -42,7 +42,11 @@ fn move_keys(draft: &mut Draft<'_>, account: UserId, former: &str, name: &str) -
     for access_key in find(draft.view(), account, Term::KeyOf(Some(former)), "", draft.step())? {
         let Some(key) = limited_key(draft.view(), &access_key)? else { continue };
         index::remove_key(draft, &key)?;
-        let key = LimitedKeyRecord { rights: KeyRights::IamUser(name.to_owned()), ..key };
+        let rights = match key.rights {
+            KeyRights::IamUserWithin { policy, .. } => KeyRights::IamUserWithin { name: name.to_owned(), policy },
+            KeyRights::IamUser(_) | KeyRights::Policy(_) => KeyRights::IamUser(name.to_owned()),
+        };
+        let key = LimitedKeyRecord { rights, ..key };
         index::add_key(draft, &key)?;
         draft.put(SystemSpace.limited_key(&access_key), &key);
         moved += 1;

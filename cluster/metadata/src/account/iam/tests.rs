@@ -196,3 +196,22 @@ fn the_maker_of_a_key_is_known_as_long_as_the_key() {
         assert_eq!(query::key_maker(&group.records, "K").unwrap(), None);
     }
 }
+
+#[test]
+fn a_key_is_replaced_whole_or_not_at_all_and_keeps_its_policy_through_a_rename() {
+    let mut group = group();
+    assert_eq!(change(&mut group, "ci", create()), Outcome::Done);
+    let SystemChange::CreateLimitedKey { key: made } = key("K", of_ci()) else { unreachable!() };
+    let within = |name: &str| KeyRights::IamUserWithin { name: name.to_owned(), policy: "{}".to_owned() };
+    let replace =
+        |name| SystemChange::ReplaceKey { key: made.key.clone(), rights: Some(within(name)), expires_ms: None };
+    assert_eq!(group.commit_system(replace("ci")), Outcome::Refused(Refusal::NoSuchAccessKey));
+    assert_eq!(group.commit_system(key("K", of_ci())), Outcome::Done);
+    assert_eq!(group.commit_system(replace("nobody")), Outcome::Refused(Refusal::NoSuchIamUser));
+    assert_eq!(limited_key(&group.records, "K").unwrap().unwrap(), made);
+    assert_eq!(group.commit_system(replace("ci")), Outcome::Done);
+    assert_eq!(change(&mut group, "ci", IamChange::Delete), Outcome::Refused(Refusal::IamUserInUse));
+    let rename = IamChange::Update(IamUpdate { name: Some("build".to_owned()), ..IamUpdate::default() });
+    assert_eq!(change(&mut group, "ci", rename), Outcome::Done);
+    assert_eq!(limited_key(&group.records, "K").unwrap().unwrap().rights, within("build"));
+}
