@@ -94,11 +94,17 @@ impl Cli {
     /// Parses the arguments, runs the command and returns the exit code of the process.
     #[tokio::main]
     pub async fn main() -> ExitCode {
-        let cli =
-            match with_habits(Self::command()).try_get_matches().and_then(|matches| Self::from_arg_matches(&matches)) {
-                Ok(cli) => cli,
-                Err(error) => return onggi_client::output::misused(&error),
-            };
+        let parsed =
+            with_habits(Self::command()).try_get_matches().and_then(|matches| Self::from_arg_matches(&matches));
+        let arguments: Vec<_> = std::env::args_os().collect();
+        if let Some(start) = onggi_minio::Start::parse(&arguments, parsed.is_ok(), std::env::vars) {
+            let served = async { server::run_as_minio(start?).await };
+            return served.await.map_or_else(|error| onggi_client::output::fail(&error, false), |()| ExitCode::SUCCESS);
+        }
+        let cli = match parsed {
+            Ok(cli) => cli,
+            Err(error) => return onggi_client::output::misused(&error),
+        };
         let json = match &cli.command {
             Command::Admin(arguments) => arguments.connection.json,
             Command::Drive(arguments) => arguments.json,

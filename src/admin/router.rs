@@ -57,7 +57,8 @@ impl AdminApi {
     ) -> Self {
         // Any region is accepted, because an admin need not know that of the node's S3 API. SigV2 is only needed for
         // S3.
-        let options = AuthOptions { service: SIGNING_SERVICE, region: None, sigv2_presigned: false };
+        let options =
+            AuthOptions { service: SIGNING_SERVICE, region: None, sigv2_presigned: false, sigv2_headers: false };
         let authenticator = Arc::new(Authenticator::new(options));
         Self { services, authenticator, system, peering, regions, comparison, webhooks }
     }

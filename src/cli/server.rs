@@ -3,6 +3,7 @@
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
+use std::sync::Arc;
 
 use anyhow::Context;
 use clap::Args;
@@ -10,7 +11,8 @@ use onggi_base::config::section::Key;
 use onggi_base::config::{Config, Inputs};
 use onggi_base::observability::export::{self, Exports};
 use onggi_base::observability::logging::{self, LogFilter};
-use onggi_node::Node;
+use onggi_gateway::extension::Extension;
+use onggi_node::{MASTER_KEY_VARIABLE, Node};
 use onggi_services::Secret;
 use onggi_storage_engine::env::spawn;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -74,16 +76,42 @@ pub async fn run(arguments: ServerArguments) -> anyhow::Result<()> {
     let (welcome, join_token) = (arguments.welcome, arguments.join_token.clone());
     let replaced = arguments.replace_drive.clone();
     let inputs = arguments.inputs(&Config::keys(), std::env::vars().collect());
+    serve(inputs, Options { welcome, join_token, replaced, ..Options::default() }).await
+}
+
+/// Starts with MinIO's arguments and environment.
+pub async fn run_as_minio(start: onggi_minio::Start) -> anyhow::Result<()> {
+    // The master key reaches a node only through its environment.
+    if let Some(key) = start.master_key.filter(|_| std::env::var_os(MASTER_KEY_VARIABLE).is_none()) {
+        return Err(same_command()?.env(MASTER_KEY_VARIABLE, key.expose()).exec().into());
+    }
+    let extension = Some(Arc::new(start.endpoints) as _);
+    serve(start.inputs, Options { extension, warnings: start.ignored, ..Options::default() }).await
+}
+
+/// What a start has besides its settings.
+#[derive(Default)]
+struct Options {
+    welcome: bool,
+    join_token: Option<Secret>,
+    replaced: Vec<PathBuf>,
+    extension: Option<Arc<dyn Extension>>,
+    warnings: Vec<String>,
+}
+
+async fn serve(inputs: Inputs, options: Options) -> anyhow::Result<()> {
+    let Options { welcome, join_token, replaced, extension, warnings } = options;
     let config = Config::load(&inputs)?;
     Exports::new(&config.audit, &config.traces)?.start()?;
     let log = logging::init(&config.observability).map_err(anyhow::Error::msg)?;
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     // Installed before the node starts, so that SIGTERM also stops a slow start, and SIGHUP does not end the process.
     let hangup = signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?;
     spawn(read_again(hangup, inputs, config.clone(), log));
     let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
     let mut node = tokio::select! {
-        node = Node::start(config, join_token, &replaced) => node?,
+        node = Node::start(config, join_token, &replaced, extension) => node?,
         _ = terminate.recv() => return Ok(()),
         _ = interrupt.recv() => return Ok(()),
     };
@@ -129,12 +157,15 @@ pub fn check(arguments: ServerArguments) -> anyhow::Result<()> {
 /// Replaces the process by a new one with the same arguments. Returns only if that fails; then whoever watches over the
 /// process has to start it. Like after a kill, nothing acknowledged is lost.
 fn start_again(node: &Node) -> anyhow::Error {
-    let replace = || {
-        let mut command = Command::new(std::env::current_exe()?);
-        Ok(command.args(std::env::args_os().skip(1)).stdin(node.s3_socket()?).exec())
-    };
+    let replace = || Ok(same_command()?.stdin(node.s3_socket()?).exec());
     let (Ok(error) | Err(error)): std::io::Result<_> = replace();
     anyhow::Error::new(error).context("the process has to be started again, and cannot do it by itself")
+}
+
+fn same_command() -> std::io::Result<Command> {
+    let (mut command, mut arguments) = (Command::new(std::env::current_exe()?), std::env::args_os());
+    command.arg0(arguments.next().unwrap_or_default()).args(arguments);
+    Ok(command)
 }
 
 /// Reloads the configuration on each SIGHUP. Log settings take effect at once; changed settings that need a restart

@@ -48,6 +48,8 @@ const FIRST_REQUEST_GRACE: Duration = Duration::from_secs(1);
 const STREAM_BUFFER_BYTES_MAX: usize = 64 * 1024;
 /// HTTP/1 headers per request; hyper answers 431 to more.
 const HEADERS_MAX: usize = 200;
+/// The first byte of a TLS connection (RFC 8446 §5.1). No method of HTTP begins with it.
+const TLS_HANDSHAKE: u8 = 22;
 
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -85,6 +87,8 @@ pub struct ConnectionOptions {
     pub bounds: Bounds,
     /// The proxies whose connections begin with a PROXY protocol header.
     pub announced_by: Option<Proxies>,
+    /// A client that does not begin a TLS handshake is served without.
+    pub is_tls_optional: bool,
     pub is_memory_scarce: bool,
 }
 
@@ -126,6 +130,11 @@ pub async fn serve<S: Service>(
         true => timeout(options.bounds.headers, read_proxy_header(&mut stream)).await??,
         false => None,
     };
+    let mut first = [TLS_HANDSHAKE];
+    if options.is_tls_optional {
+        timeout(options.bounds.headers, stream.peek(&mut first)).await??;
+    }
+    let tls = tls.filter(|_| first == [TLS_HANDSHAKE]);
     let client = Client { address: told.unwrap_or(peer.ip()), is_known: true, over_tls: false };
     let info = ConnectionInfo { peer, told, client, tls: tls.is_some(), tls_version: None, region: None };
     match tls {

@@ -44,6 +44,7 @@ impl Listener {
             header_bytes_max: usize::try_from(config.header_bytes_max.0).unwrap_or(usize::MAX),
             bounds: Bounds { headers: config.header_timeout, idle: config.idle_timeout, stall: config.stall_timeout },
             announced_by: None,
+            is_tls_optional: false,
             is_memory_scarce: false,
         };
         Ok(Self {
@@ -74,6 +75,12 @@ impl Listener {
     /// Makes TLS mandatory for clients.
     pub fn with_tls(self, handshake: Handshake) -> Self {
         Self { tls: Some(handshake), ..self }
+    }
+
+    /// Also serves clients that begin no TLS handshake.
+    pub fn also_plain(mut self, is_tls_optional: bool) -> Self {
+        self.options.is_tls_optional = is_tls_optional;
+        self
     }
 
     /// Expects a PROXY protocol header at the start of connections from these proxies.

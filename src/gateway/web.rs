@@ -33,8 +33,8 @@ use crate::access_log::RequestId;
 use crate::connection::ConnectionInfo;
 use crate::cors::Cors;
 use crate::front::{Api, OperationName};
-use crate::s3;
 use crate::unread_body::RequestBody;
+use crate::{plain_http, s3};
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// The content type that Prometheus requests (OpenMetrics 1.0).
@@ -145,7 +145,12 @@ impl Api for Web {
         request.extensions_mut().insert(info.clone());
         let name = operation_name(request.uri().path());
         let for_browsers = self.cors.headers(&request);
-        let mut response = match self.cors.preflight(&request) {
+        let is_plain = !info.tls;
+        if is_plain {
+            plain_http::read_cookie(request.headers_mut());
+        }
+        let refusal = is_plain.then(|| plain_http::refusal(name)).flatten();
+        let mut response = match refusal.or_else(|| self.cors.preflight(&request)) {
             Some(answer) => answer,
             None => {
                 let of_bucket = (name.0 == "buckets").then(|| RequestFacts::of(&request, &info));
@@ -157,6 +162,9 @@ impl Api for Web {
                 }
             }
         };
+        if is_plain {
+            plain_http::write_cookie(response.headers_mut());
+        }
         response.extensions_mut().insert(name);
         response.headers_mut().extend(for_browsers);
         stamped(response, id)

@@ -11,8 +11,10 @@ use http::header::RETRY_AFTER;
 use http::{Request, Response, StatusCode, Uri};
 use onggi_admin::PATH_PREFIX;
 use onggi_base::observability::access;
+use onggi_base::observability::metrics::Metrics;
 use onggi_gateway::access_log::RequestId;
 use onggi_gateway::connection::ConnectionInfo;
+use onggi_gateway::extension::Inside;
 use onggi_gateway::front::Api;
 use onggi_gateway::s3::info;
 use onggi_gateway::unread_body::RequestBody;
@@ -20,6 +22,7 @@ use onggi_gateway::web::{Pages, Web, stamped};
 use onggi_s3::S3Api;
 use onggi_s3::api::refusal;
 use onggi_s3::error::{ErrorCode, S3Error};
+use onggi_s3::reply::Reply;
 use serde_json::json;
 
 use crate::clock;
@@ -31,6 +34,13 @@ use crate::system::HostSystem;
 pub struct S3Port {
     pub roster: Roster,
     pub system: Arc<HostSystem>,
+    pub metrics: Arc<Metrics>,
+}
+
+impl S3Port {
+    fn health(&self, request: &Request<RequestBody>) -> Option<Reply> {
+        self.system.extension()?.health(request, &*self.system)
+    }
 }
 
 impl Api for S3Port {
@@ -44,6 +54,9 @@ impl Api for S3Port {
         id: RequestId,
         connection: ConnectionInfo,
     ) -> Response<Self::Body> {
+        if let Some(reply) = self.health(&request) {
+            return reply;
+        }
         let (may_serve, clock) = (self.system.start_is_over().await, self.system.clock());
         if clock.is_far_off() {
             let error = S3Error::with_message(ErrorCode::ServiceUnavailable, clock::warning(clock).unwrap_or_default());
@@ -51,7 +64,13 @@ impl Api for S3Port {
         }
         // A disk that was opened again does not know at once where the groups are.
         match self.roster.serving().filter(|node| may_serve && node.has_place()) {
-            Some(node) => Api::handle(&node.s3, request, id, connection).await,
+            Some(node) => match self.system.extension().filter(|extension| extension.owns(request.uri().path())) {
+                Some(extension) => {
+                    let inside = Inside { services: &node.services, system: &*self.system, metrics: &self.metrics };
+                    extension.answer(request, inside).await
+                }
+                None => Api::handle(&node.s3, request, id, connection).await,
+            },
             None => self.slow_down(&request, id, connection),
         }
     }
@@ -66,7 +85,7 @@ impl Api for S3Port {
         id: RequestId,
         connection: ConnectionInfo,
     ) -> Response<Self::Body> {
-        S3Api::slow_down(request, &info(id, connection))
+        self.health(request).unwrap_or_else(|| S3Api::slow_down(request, &info(id, connection)))
     }
 }
 

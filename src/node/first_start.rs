@@ -11,6 +11,7 @@ use onggi_admin::root_credentials;
 use onggi_base::private_file;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::secret_box::{MASTER_KEY_BYTES, MasterKey};
+use onggi_gateway::extension::Extension;
 use onggi_services::accounts::AccountError;
 use onggi_services::accounts::identity::{IdentityService, Initialized};
 use onggi_services::{Error, ErrorKind, KeyPair, Services};
@@ -26,9 +27,21 @@ pub struct RootKey {
 }
 
 /// Stores new credentials in the first of `data_dirs`. Waits for a majority as long as it takes.
-pub async fn prepare(services: &Services, cluster_name: &str, data_dirs: &[PathBuf]) -> Result<RootKey> {
+pub async fn prepare(
+    services: &Services,
+    cluster_name: &str,
+    data_dirs: &[PathBuf],
+    extension: Option<&dyn Extension>,
+) -> Result<RootKey> {
+    extension.iter().flat_map(|extension| extension.warnings()).for_each(|warning| tracing::warn!("{warning}"));
     loop {
-        match attempt(services, cluster_name, data_dirs).await {
+        let prepared = async {
+            if let Some(extension) = extension {
+                extension.prepare(services, cluster_name).await?;
+            }
+            attempt(services, cluster_name, data_dirs).await
+        };
+        match prepared.await {
             Err(error) if is_transient(&error) => {
                 tracing::debug!(error = format!("{error:#}"), "cannot read the root user yet");
                 tokio::time::sleep(RETRY).await;

@@ -38,6 +38,7 @@ mod waiting;
 mod welcome;
 mod witness;
 
+pub use first_start::VARIABLE as MASTER_KEY_VARIABLE;
 pub use identity::identity_of;
 
 use std::io::{IsTerminal, Write};
@@ -60,6 +61,7 @@ use onggi_base::proxies::Proxies;
 use onggi_cluster::ThisHost;
 use onggi_cluster::peer::LocalNodes;
 use onggi_gateway::access_log::Observers;
+use onggi_gateway::extension::Extension;
 use onggi_gateway::front::Front;
 use onggi_gateway::listener::Listener;
 use onggi_gateway::tls::{CertificateSource, Certificates, Handshake, LocalAuthority};
@@ -149,13 +151,25 @@ impl Node {
     /// Returns when requests are accepted. Health, metrics and status are served earlier, whatever the start waits for.
     /// `replaced` are data directories whose disk is lost.
     #[inline(never)]
-    pub fn start(config: Config, join_token: Option<Secret>, replaced: &[PathBuf]) -> LocalBoxFuture<'_, Result<Self>> {
-        Box::pin(Self::start_or_heal(config, join_token, replaced))
+    pub fn start(
+        config: Config,
+        join_token: Option<Secret>,
+        replaced: &[PathBuf],
+        extension: Option<Arc<dyn Extension>>,
+    ) -> LocalBoxFuture<'_, Result<Self>> {
+        Box::pin(Self::start_or_heal(config, join_token, replaced, extension))
     }
 
-    async fn start_or_heal(config: Config, join_token: Option<Secret>, replaced: &[PathBuf]) -> Result<Self> {
+    async fn start_or_heal(
+        config: Config,
+        join_token: Option<Secret>,
+        replaced: &[PathBuf],
+        extension: Option<Arc<dyn Extension>>,
+    ) -> Result<Self> {
         let damage = Arc::new(DamageLog::default());
-        let attempt = || Box::pin(Self::start_once(config.clone(), join_token.clone(), replaced, damage.clone()));
+        let attempt = || {
+            Box::pin(Self::start_once(config.clone(), join_token.clone(), replaced, damage.clone(), extension.clone()))
+        };
         match attempt().await {
             // With several disks, the others start, and `healer` does this.
             Err(error) if config.storage.more_data_dirs.is_empty() => {
@@ -174,6 +188,7 @@ impl Node {
         join_token: Option<Secret>,
         replaced: &[PathBuf],
         damage: Arc<DamageLog>,
+        extension: Option<Arc<dyn Extension>>,
     ) -> Result<Self> {
         let descriptors = Budget::of_process(config.data_dirs().len(), config.gateway.connections_max)?;
         // Bind before any disk is touched: an address that is in use is the most common mistake.
@@ -198,8 +213,13 @@ impl Node {
         let certificates = Certificates::load(source)?;
 
         let (nodes, roster, this_host) = (LocalNodes::default(), Roster::default(), ThisHost::default());
-        let system =
-            Arc::new(HostSystem::new(roster.clone(), config.node.data_dir.clone(), certificates.clone(), damage));
+        let system = Arc::new(HostSystem::new(
+            roster.clone(),
+            config.node.data_dir.clone(),
+            certificates.clone(),
+            damage,
+            extension,
+        ));
         let metrics = Arc::new(Metrics::new(vec![
             Box::new(EngineMetrics::new(roster.clone())),
             Box::new(ReplicationMetrics::new(roster.clone())),
@@ -210,7 +230,7 @@ impl Node {
         let s3 = if config.s3.tls { s3.with_tls(handshake.clone()) } else { s3 };
         let known_regions = roster.clone();
         let find_regions = Arc::new(move || known_regions.serving().map(|node| node.web.regions().clone()));
-        let web = web.with_tls(handshake.with_regions(find_regions));
+        let web = web.with_tls(handshake.with_regions(find_regions)).also_plain(config.web.plain_http);
         let mut early = EarlyListeners { web: Part::new(), peers: peer_port.listen(nodes.clone()) };
         early.web.spawn("certificates", |stop| async move {
             if let Err(error) = certificates.watch(stop).await {
@@ -273,7 +293,7 @@ impl Node {
         let mut s3_part = Part::new();
         // Already now, because the other disks may need a damaged one for their majority.
         s3_part.spawn("healer", |stop| healer::run(host.clone(), stop));
-        let s3_port = S3Port { roster, system: system.clone() };
+        let s3_port = S3Port { roster, system: system.clone(), metrics: metrics.clone() };
         let observers = Arc::new(Observers { metrics, recent: system.recent() });
         let admission = Admission::new(&config.gateway, s3.connections_max(), shares);
         let front = Front::new(s3_port, &config.gateway, admission, observers, this_host);
@@ -301,7 +321,9 @@ impl Node {
         let (first, root_key) = loop {
             let first = host.roster().serving().context("no disk is in use")?;
             let prepare = async {
-                let root_key = first_start::prepare(&first.services, &config.cluster.name, &host.data_dirs()?).await?;
+                let root_key =
+                    first_start::prepare(&first.services, &config.cluster.name, &host.data_dirs()?, system.extension())
+                        .await?;
                 let name = first.services.identity.cluster_name().await.context("read the cluster's name")?;
                 system.set_cluster_name(name);
                 Ok(root_key)

@@ -122,6 +122,7 @@ pub fn services(config: &Config) -> anyhow::Result<ServiceOptions> {
         key_service: vault.map(|vault| Arc::new(vault) as _),
         single_sign_on: SingleSignOnOptions::new(&config.oidc).context("set up `[oidc]`")?,
         lifecycle_day: Some(config.s3.lifecycle_day).filter(|day| *day < Duration::from_millis(DAY_MS)),
+        ignores_public_acls: !config.s3.public_acls,
     })
 }
 
@@ -146,7 +147,12 @@ pub fn presigner(config: &Config, bound: Bound) -> Presigner {
 
 pub fn s3(config: &Config) -> S3Options {
     let region = Some(config.s3.region.clone()).filter(|region| !region.is_empty());
-    let auth = AuthOptions { region: region.clone(), sigv2_presigned: config.s3.sigv2, ..AuthOptions::default() };
+    let auth = AuthOptions {
+        region: region.clone(),
+        sigv2_presigned: config.s3.sigv2,
+        sigv2_headers: config.s3.sigv2_headers,
+        ..AuthOptions::default()
+    };
     let defaults = S3Options::default();
     let ownership = if config.s3.acls { Ownership::Unset } else { Ownership::BucketOwnerEnforced };
     S3Options {
@@ -155,6 +161,7 @@ pub fn s3(config: &Config) -> S3Options {
         region: region.unwrap_or(defaults.region),
         ownership,
         auth,
+        cors_origins: config.s3.cors_origins.clone(),
     }
 }
 

@@ -16,6 +16,7 @@ use onggi_cluster::id::NodeId;
 use onggi_cluster::metadata::membership::NodeState;
 use onggi_cluster::placement::{LoadReporter, Progress};
 use onggi_cluster::{ClusterStatus, GroupStatus, ReplicationStatus};
+use onggi_gateway::extension::Extension;
 use onggi_gateway::tls::Certificates;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -53,14 +54,37 @@ pub struct HostSystem {
     certificates: Arc<Certificates>,
     recent: Arc<Recent>,
     damage: Arc<DamageLog>,
+    extension: Option<Arc<dyn Extension>>,
 }
 
 impl HostSystem {
-    pub fn new(roster: Roster, data_dir: PathBuf, certificates: Arc<Certificates>, damage: Arc<DamageLog>) -> Self {
+    pub fn new(
+        roster: Roster,
+        data_dir: PathBuf,
+        certificates: Arc<Certificates>,
+        damage: Arc<DamageLog>,
+        extension: Option<Arc<dyn Extension>>,
+    ) -> Self {
         let cluster_name = OnceLock::new();
         let (phase, started, stopping) = (Mutex::new(Phase::Opening), Instant::now(), AtomicBool::new(false));
         let (restart, recent) = (CancellationToken::new(), Arc::default());
-        Self { roster, phase, cluster_name, data_dir, started, stopping, restart, certificates, recent, damage }
+        Self {
+            roster,
+            phase,
+            cluster_name,
+            data_dir,
+            started,
+            stopping,
+            restart,
+            certificates,
+            recent,
+            damage,
+            extension,
+        }
+    }
+
+    pub fn extension(&self) -> Option<&dyn Extension> {
+        self.extension.as_deref()
     }
 
     pub fn damage_log(&self) -> Arc<DamageLog> {
@@ -227,6 +251,7 @@ impl System for HostSystem {
             warnings: clock::warning(self.clock())
                 .filter(|_| !self.clock().is_far_off())
                 .into_iter()
+                .chain(self.extension.iter().flat_map(|extension| extension.warnings()))
                 .chain(waiting_shards(&cluster_safety))
                 .chain(unused_code(&cluster_safety))
                 .chain(unmet_tolerance(&cluster_safety))

@@ -57,6 +57,8 @@ pub struct S3Options {
     pub ownership: Ownership,
     /// Which signatures are accepted.
     pub auth: AuthOptions,
+    /// Origins that may call buckets without CORS rules.
+    pub cors_origins: Vec<String>,
 }
 
 impl Default for S3Options {
@@ -67,6 +69,7 @@ impl Default for S3Options {
             region: "us-east-1".to_owned(),
             ownership: Ownership::Unset,
             auth: AuthOptions::default(),
+            cors_origins: Vec::new(),
         }
     }
 }
@@ -199,13 +202,15 @@ impl S3Api {
         let site = SiteRequest { method, host: host_of(uri, headers), uri, tls: info.tls, key: &key };
         let target = Target::Bucket { bucket: bucket.clone() };
         if method == Method::OPTIONS {
-            return cors::answer_preflight(&self.services, &target, headers).await;
+            return cors::answer_preflight(&self.services, &self.options, &target, headers).await;
         }
         let configuration = self.services.buckets.website(&bucket).await?;
         let read = |method: Method, key: String| self.read_as_anybody(&bucket, method, key, headers, info).boxed();
         let mut reply = site.answer(&configuration, read).await?;
         if headers.contains_key(ORIGIN) {
-            reply.headers_mut().extend(cors::response_headers(&self.services, &target, method, headers).await);
+            reply
+                .headers_mut()
+                .extend(cors::response_headers(&self.services, &self.options, &target, method, headers).await);
         }
         Ok(reply)
     }
@@ -251,13 +256,13 @@ impl S3Api {
         let cors = match request.headers().contains_key(ORIGIN) && route.operation != Operation::Preflight {
             true => {
                 let (method, headers) = (request.method(), request.headers());
-                Box::pin(cors::response_headers(&self.services, &route.target, method, headers)).await
+                Box::pin(cors::response_headers(&self.services, &self.options, &route.target, method, headers)).await
             }
             false => HeaderMap::new(),
         };
         let outcome = match route.operation {
             Operation::Preflight => {
-                Box::pin(cors::answer_preflight(&self.services, &route.target, request.headers())).await
+                Box::pin(cors::answer_preflight(&self.services, &self.options, &route.target, request.headers())).await
             }
             Operation::PostObject => Box::pin(self.take_form(request, route, info)).await,
             _ => self.run(request, route, info).await,

@@ -1,5 +1,5 @@
 //! Authentication: identifies the sender of a request, and decides how its body must be verified.
-//! Owns: the four methods (Signature Version 4 in the header and in the query, Version 2 in the query, POST policies)
+//! Owns: the methods (Signature Versions 4 and 2, each in the header and in the query, and POST policies)
 //! and the integrity of request bodies. Does not own: permissions (services), the storage of secrets.
 //! Invariant: a signature is accepted only if it matches. The comparison takes constant time.
 
@@ -24,7 +24,7 @@ use onggi_services::{Error, Principal, Services};
 
 use crate::auth::body::{BodyIntegrity, UNSIGNED_PAYLOAD};
 use crate::auth::signature::{ProofV4, SigningKeys};
-use crate::auth::sigv2::QueryProofV2;
+use crate::auth::sigv2::ProofV2;
 use crate::condition_keys::Signature;
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::router::{Query, Target};
@@ -39,11 +39,12 @@ pub struct AuthOptions {
     pub region: Option<String>,
     /// Whether SigV2 is accepted in presigned URLs and POST forms, which boto3 still creates by default.
     pub sigv2_presigned: bool,
+    pub sigv2_headers: bool,
 }
 
 impl Default for AuthOptions {
     fn default() -> Self {
-        Self { service: "s3", region: None, sigv2_presigned: true }
+        Self { service: "s3", region: None, sigv2_presigned: true, sigv2_headers: false }
     }
 }
 
@@ -100,6 +101,10 @@ impl Authenticator {
                 proof.verify(&request, &secret)?;
                 (BodyIntegrity::Unsigned, true)
             }
+            Proof::HeaderV2(proof) => {
+                proof.verify(&request, &secret)?;
+                (unsigned_body(request.headers)?, false)
+            }
         };
         if session_token(request.headers, request.query).is_some() && !access_key.starts_with(SESSION_KEY_PREFIX) {
             return Err(ErrorCode::InvalidToken.into());
@@ -109,7 +114,7 @@ impl Authenticator {
             place: if presigned { "REST-QUERY-STRING" } else { "REST-HEADER" },
             made_s: match &proof {
                 Proof::Header(proof) | Proof::Query(proof) => parse_iso_8601_basic(&proof.date_time),
-                Proof::QueryV2(_) => None,
+                Proof::QueryV2(_) | Proof::HeaderV2(_) => None,
             },
             is_payload_unsigned: matches!(body, BodyIntegrity::Unsigned),
         };
@@ -142,7 +147,8 @@ pub(crate) fn unknown_access_key(access_key: &str) -> S3Error {
 enum Proof {
     Header(ProofV4),
     Query(ProofV4),
-    QueryV2(QueryProofV2),
+    HeaderV2(ProofV2),
+    QueryV2(ProofV2),
 }
 
 impl Proof {
@@ -151,9 +157,12 @@ impl Proof {
         let in_query = request.query.has("X-Amz-Algorithm") || request.query.has("X-Amz-Signature");
         let in_query_v2 = request.query.has("AWSAccessKeyId") || request.query.has("Signature");
         match (in_header, in_query, in_query_v2) {
+            (true, false, false) if options.sigv2_headers && sigv2::in_header(request.headers).is_some() => {
+                Ok(Self::HeaderV2(ProofV2::in_header(request)?))
+            }
             (true, false, false) => Ok(Self::Header(ProofV4::in_header(request, options)?)),
             (false, true, false) => Ok(Self::Query(ProofV4::in_query(request, options)?)),
-            (false, false, true) => Ok(Self::QueryV2(QueryProofV2::parse(request, options)?)),
+            (false, false, true) => Ok(Self::QueryV2(ProofV2::in_query(request, options)?)),
             (false, false, false) => Err(ErrorCode::AccessDenied.into()),
             _ => {
                 let message = "Only one auth mechanism allowed; only the X-Amz-Algorithm query parameter, Signature query string parameter or the Authorization header should be specified";
@@ -165,7 +174,7 @@ impl Proof {
     fn access_key(&self) -> &str {
         match self {
             Proof::Header(proof) | Proof::Query(proof) => proof.access_key(),
-            Proof::QueryV2(proof) => proof.access_key(),
+            Proof::HeaderV2(proof) | Proof::QueryV2(proof) => proof.access_key(),
         }
     }
 }
@@ -195,13 +204,18 @@ pub fn body_of_anonymous(request: &SignedRequest<'_>) -> Result<Option<BodyInteg
         return Ok(None);
     }
     refuse_repeated_headers(headers)?;
+    unsigned_body(headers).map(Some)
+}
+
+/// Returns how a body is verified that no Version 4 signature covers.
+fn unsigned_body(headers: &HeaderMap) -> Result<BodyIntegrity> {
     let payload_hash = headers.get("x-amz-content-sha256").map(|value| value.to_str().unwrap_or(""));
     let payload_hash = payload_hash.unwrap_or(UNSIGNED_PAYLOAD);
     if payload_hash.starts_with("STREAMING-AWS4-") {
         // The chunks are signed, but the request does not say by whom.
         return Err(ErrorCode::AccessDenied.into());
     }
-    BodyIntegrity::from_payload_hash(payload_hash, None).map(Some)
+    BodyIntegrity::from_payload_hash(payload_hash, None)
 }
 
 // Credentials: looks up the secret of an access key, and the principal that it belongs to.

@@ -69,7 +69,9 @@ pub fn is_call(request: &http::Request<Incoming>, domains: &[String]) -> bool {
 
 impl IamApi {
     pub fn new(services: Services, options: &AuthOptions) -> Self {
-        let of = |service| Authenticator::new(AuthOptions { service, region: None, ..options.clone() });
+        let of = |service| {
+            Authenticator::new(AuthOptions { service, region: None, sigv2_headers: false, ..options.clone() })
+        };
         Self { services, iam: of("iam"), sts: of("sts") }
     }
 

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use onggi_cluster::id::{GrantId, UserId};
-use onggi_cluster::metadata::account::{self, GrantRecord, PasswordRecord, TokenHash, UserRecord};
+use onggi_cluster::metadata::account::{self, AccessKeyRecord, GrantRecord, PasswordRecord, TokenHash, UserRecord};
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::system_change::SystemChange;
@@ -99,7 +99,10 @@ impl AccountService {
     async fn account_by_name(&self, name: &str) -> Result<Option<Account>> {
         let name = name.to_owned();
         let account = self.metadata.read_system(move |view| {
-            let Some(user) = user_name::find_among_all(view, &name)? else { return Ok(None) };
+            let is_roots = |key: &AccessKeyRecord| key.user == UserId::ROOT && key.description == identity::ROOT_KEY;
+            let root = account::query::access_key(view, name.trim())?.filter(is_roots);
+            let root = root.map(|key| account::query::user(view, key.user)).transpose()?.flatten();
+            let Some(user) = user_name::find_among_all(view, &name)?.or(root) else { return Ok(None) };
             let password = account::query::password(view, user.id)?;
             Ok(Some(Account { user, password }))
         });

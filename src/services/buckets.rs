@@ -12,7 +12,7 @@ use std::time::SystemTime;
 use onggi_base::observability::recent;
 use onggi_cluster::client::bucket_steps::NewBucket;
 use onggi_cluster::id::{OwnerKey, UserId};
-use onggi_cluster::metadata::bucket::{self, BucketRecord, BucketSetting, Counters, Ownership};
+use onggi_cluster::metadata::bucket::{self, BucketRecord, BucketSetting, Counters, Ownership, PublicAccessBlock};
 use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
@@ -30,6 +30,7 @@ use crate::access::principal::Principal;
 pub struct BucketService {
     metadata: MetadataAccess,
     policies: PolicyService,
+    ignores_public_acls: bool,
 }
 
 /// A page of ListBuckets, in order of names.
@@ -50,8 +51,8 @@ pub struct BucketSummary {
 const SUMMARIES_PAGE: usize = 1000;
 
 impl BucketService {
-    pub(super) fn new(metadata: MetadataAccess, policies: PolicyService) -> Self {
-        Self { metadata, policies }
+    pub(super) fn new(metadata: MetadataAccess, policies: PolicyService, ignores_public_acls: bool) -> Self {
+        Self { metadata, policies, ignores_public_acls }
     }
 
     pub async fn create(&self, principal: &Principal, name: &BucketName, new: NewBucket) -> Result<()> {
@@ -66,7 +67,12 @@ impl BucketService {
             self.metadata.require_level(BucketSetting::Acl(None).needed_level()).await?;
         }
         self.metadata.require_level(BucketSetting::OwnershipControls(new.ownership).needed_level()).await?;
-        self.metadata.create_bucket(principal.user, name, new).await
+        self.metadata.create_bucket(principal.user, name, new).await?;
+        if self.ignores_public_acls && !name.is_of_drive() {
+            let block = PublicAccessBlock { ignore_public_acls: true, ..PublicAccessBlock::default() };
+            self.set_bucket_setting(principal, name, BucketSetting::PublicAccessBlock(Some(block))).await?;
+        }
+        Ok(())
     }
 
     /// Returns the bucket if it has all settings of `new`, so that creating it again would change nothing.

@@ -25,7 +25,7 @@ pub use access::principal::Secret;
 pub use access::principal::{Principal, account_id, iam_arn, identity_arn, parse_account_id};
 pub use buckets::lifecycle::Expiry;
 pub use error::{BoxError, Error, ErrorKind, Result};
-pub use fresh::KeyPair;
+pub use fresh::{KeyPair, KeyPart};
 pub use name::{BucketName, ObjectKey, ObjectTarget};
 pub use objects::body::{Body, BodyClaims, BodyPiece, ChecksumClaim};
 pub use objects::found::{FoundObject, ObjectBytes, RESOLVE_ATTEMPTS_MAX};
@@ -99,6 +99,8 @@ pub struct ServiceOptions {
     pub single_sign_on: SingleSignOnOptions,
     /// The length of a day for new lifecycle rules, in tests.
     pub lifecycle_day: Option<Duration>,
+    /// New buckets start with `IgnorePublicAcls`.
+    pub ignores_public_acls: bool,
 }
 
 impl Services {
@@ -121,7 +123,7 @@ impl Services {
         let accounts = AccountService::new(metadata.clone());
         let identity = IdentityService::new(metadata.clone(), master_key, accounts.clone());
         let policies = PolicyService::new(metadata.clone());
-        let buckets = BucketService::new(metadata.clone(), policies.clone());
+        let buckets = BucketService::new(metadata.clone(), policies.clone(), options.ignores_public_acls);
         Self {
             access_logs: AccessLogService::new(identity.clone(), objects.clone()),
             backups,

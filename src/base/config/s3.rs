@@ -29,12 +29,17 @@ section! {
         /// the drive. If empty, these use the host name by which the client reached the drive, and the port of
         /// `listen`.
         public_url: String = String::new();
-        /// Accept Signature Version 2 in presigned URLs and browser forms, where boto3 still uses it by default. It
-        /// is never accepted in headers.
+        /// Accept Signature Version 2 in presigned URLs and browser forms, where boto3 still uses it by default.
         sigv2: bool = true;
+        /// Accept Signature Version 2 in headers, too. It signs neither the body nor most parameters.
+        sigv2_headers: bool = false;
+        /// Origins whose pages may call buckets that have no CORS rules. Each may contain one `*`.
+        cors_origins: Vec<String> = Vec::new();
         /// New buckets accept access control lists, as `x-amz-acl: public-read` on an upload. If off, they start with
         /// the object ownership `BucketOwnerEnforced`, under which these requests fail.
         acls: bool = true;
+        /// If off, new buckets start with `IgnorePublicAcls`, so that only their policy can make them public.
+        public_acls: bool = true;
         /// How long access logs of buckets wait for their delivery.
         access_log_delay: Duration = Duration::from_secs(300);
         /// For tests only: the length of a day for lifecycle rules, from `1s` to `1d`. Rules keep the length that was

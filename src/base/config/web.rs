@@ -6,10 +6,12 @@ use crate::config::section::section;
 use crate::config::setting::Origin;
 
 section! {
-    /// The web page, the drive and admin APIs, `/healthz`, `/readyz` and `/metrics`. Always served over HTTPS.
+    /// The web page, the drive and admin APIs, `/healthz`, `/readyz` and `/metrics`. Served over HTTPS.
     WebConfig in "web" {
         /// Address for connections from browsers, operators and monitoring systems.
         listen: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 9001)), flag "--web-listen";
+        /// Also accept plain HTTP on this port, for buckets and administration. Drives still need HTTPS.
+        plain_http: bool = false;
         /// Expect connections from `gateway.trusted_proxies` to start with a PROXY protocol header (version 1 or 2),
         /// as TCP load balancers send it.
         proxy_protocol: bool = false;

@@ -1,19 +1,20 @@
-//! Signature Version 2 in the query, which boto3 uses by default for presigned URLs in AWS regions.
-//! Amazon S3 User Guide, "Signing and authenticating REST requests (AWS Signature Version 2)". In the Authorization
-//! header, Version 2 is refused (sigv4).
+//! Signature Version 2. boto3 uses it by default for presigned URLs in AWS regions, and old clients in the header.
+//! Amazon S3 User Guide, "Signing and authenticating REST requests (AWS Signature Version 2)".
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use onggi_base::http::timestamp::unix_seconds;
+use http::HeaderMap;
+use http::header::AUTHORIZATION;
+use onggi_base::http::timestamp::{parse_http_date, unix_seconds};
 
 use crate::auth::signature::{hmac_sha1, matches, mismatch};
 use crate::auth::sigv4::expired;
-use crate::auth::{AuthOptions, SecretKey, SignedRequest};
-use crate::error::{Result, S3Error};
-use crate::router::{Operation, Target};
+use crate::auth::{AuthOptions, CLOCK_SKEW_MAX, SecretKey, SignedRequest};
+use crate::error::{ErrorCode, Result, S3Error};
+use crate::router::{Operation, Query, Target};
 
 /// The query parameters that Version 2 signs. Anyone with the URL could add others.
 pub const SIGNED_PARAMETERS: &[&str] = &[
@@ -57,14 +58,41 @@ pub const SIGNED_PARAMETERS: &[&str] = &[
     "website",
 ];
 
-pub struct QueryProofV2 {
+pub struct ProofV2 {
     access_key: String,
     signature: String,
-    expires: String,
+    /// The signed time: `Expires` of the query, or the header `Date`. Empty beside `x-amz-date`.
+    time: String,
+    is_in_query: bool,
 }
 
-impl QueryProofV2 {
-    pub fn parse(request: &SignedRequest<'_>, options: &AuthOptions) -> Result<Self> {
+/// Returns `KEY:SIGNATURE`.
+pub fn in_header(headers: &HeaderMap) -> Option<&str> {
+    headers.get(AUTHORIZATION)?.to_str().ok()?.strip_prefix("AWS ")
+}
+
+impl ProofV2 {
+    pub fn in_header(request: &SignedRequest<'_>) -> Result<Self> {
+        let Some((access_key, signature)) = in_header(request.headers).and_then(|proof| proof.trim().rsplit_once(':'))
+        else {
+            let message = "AWS authorization header is invalid.  Expected AwsAccessKeyId:signature";
+            return Err(S3Error::invalid_argument(message, "Authorization", ""));
+        };
+        let text = |name: &str| request.headers.get(name).and_then(|value| value.to_str().ok());
+        let (amz_date, date) = (text("x-amz-date"), text("date"));
+        // s3cmd writes the zone as a number.
+        let signed_s = amz_date.or(date).and_then(|date| parse_http_date(&date.replace("+0000", "GMT")));
+        let signed_s = signed_s
+            .ok_or_else(|| S3Error::access_denied("AWS authentication requires a valid Date or x-amz-date header"))?;
+        if unix_seconds(request.now).abs_diff(signed_s) > CLOCK_SKEW_MAX.as_secs() {
+            return Err(ErrorCode::RequestTimeTooSkewed.into());
+        }
+        check_parameters(request)?;
+        let time = date.filter(|_| amz_date.is_none()).unwrap_or("").to_owned();
+        Ok(Self { access_key: access_key.to_owned(), signature: signature.to_owned(), time, is_in_query: false })
+    }
+
+    pub fn in_query(request: &SignedRequest<'_>, options: &AuthOptions) -> Result<Self> {
         if !options.sigv2_presigned {
             let message =
                 "The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256.";
@@ -81,29 +109,17 @@ impl QueryProofV2 {
             access_key: parameter("AWSAccessKeyId")?,
             // A `+` of base64 that was not percent-encoded is decoded as a space.
             signature: parameter("Signature")?.replace(' ', "+"),
-            expires: parameter("Expires")?,
+            time: parameter("Expires")?,
+            is_in_query: true,
         };
-        let Ok(valid_until) = proof.expires.parse::<u64>() else {
+        let Ok(valid_until) = proof.time.parse::<u64>() else {
             return Err(S3Error::access_denied("Invalid date (should be seconds since epoch)"));
         };
         let now = unix_seconds(request.now);
         if now > valid_until {
             return Err(expired(now, valid_until));
         }
-        let unsigned = Operation::TABLE
-            .iter()
-            .filter_map(|row| row.marker.sub_resource())
-            .find(|name| request.query.has(name) && !SIGNED_PARAMETERS.contains(name));
-        if let Some(name) = unsigned {
-            let message = format!("The sub-resource {name:?} cannot be signed with Signature Version 2.");
-            return Err(S3Error::access_denied(message));
-        }
-        if let Some((name, _)) = request.query.iter().find(|(name, value)| reads_as_several(name, value)) {
-            let message = format!(
-                "The value of {name:?} contains another parameter, which Signature Version 2 cannot distinguish."
-            );
-            return Err(S3Error::access_denied(message));
-        }
+        check_parameters(request)?;
         Ok(proof)
     }
 
@@ -113,16 +129,37 @@ impl QueryProofV2 {
 
     pub fn verify(&self, request: &SignedRequest<'_>, secret: &SecretKey) -> Result<()> {
         let forms = path_forms(request);
+        // Only a presigned request takes headers from its query, so only there may the query stand in for them.
+        let no_query = Query::default();
+        let of_headers = &SignedRequest { query: if self.is_in_query { request.query } else { &no_query }, ..*request };
         let signed = |form: &String| {
-            let string_to_sign = string_to_sign(request, &self.expires, form);
+            let string_to_sign = string_to_sign(request, of_headers, &self.time, form);
             matches(&sign(secret, &string_to_sign), &self.signature)
         };
         if forms.iter().any(signed) {
             return Ok(());
         }
-        let string_to_sign = string_to_sign(request, &self.expires, &forms[0]);
+        let string_to_sign = string_to_sign(request, of_headers, &self.time, &forms[0]);
         Err(mismatch(&self.access_key, &string_to_sign, &self.signature))
     }
+}
+
+/// Refuses parameters that would change the meaning of a request without changing its signature.
+fn check_parameters(request: &SignedRequest<'_>) -> Result<()> {
+    let unsigned = Operation::TABLE
+        .iter()
+        .filter_map(|row| row.marker.sub_resource())
+        .find(|name| request.query.has(name) && !SIGNED_PARAMETERS.contains(name));
+    if let Some(name) = unsigned {
+        let message = format!("The sub-resource {name:?} cannot be signed with Signature Version 2.");
+        return Err(S3Error::access_denied(message));
+    }
+    if let Some((name, _)) = request.query.iter().find(|(name, value)| reads_as_several(name, value)) {
+        let message =
+            format!("The value of {name:?} contains another parameter, which Signature Version 2 cannot distinguish.");
+        return Err(S3Error::access_denied(message));
+    }
+    Ok(())
 }
 
 /// Returns whether a value could be confused with several parameters. Version 2 signs decoded values:
@@ -138,13 +175,13 @@ pub fn sign(secret: &SecretKey, string_to_sign: &str) -> String {
     STANDARD.encode(hmac_sha1(secret.expose().as_bytes(), string_to_sign.as_bytes()))
 }
 
-fn string_to_sign(request: &SignedRequest<'_>, expires: &str, path: &str) -> String {
+fn string_to_sign(request: &SignedRequest<'_>, of_headers: &SignedRequest<'_>, time: &str, path: &str) -> String {
     let mut out = String::with_capacity(256);
     out.extend([request.method.as_str(), "\n"]);
-    out.extend([&header_or_parameter(request, "content-md5"), "\n"]);
-    out.extend([&header_or_parameter(request, "content-type"), "\n"]);
-    out.extend([expires, "\n"]);
-    for (name, value) in amz_headers(request) {
+    out.extend([&header_or_parameter(of_headers, "content-md5"), "\n"]);
+    out.extend([&header_or_parameter(of_headers, "content-type"), "\n"]);
+    out.extend([time, "\n"]);
+    for (name, value) in amz_headers(of_headers) {
         out.extend([name.as_str(), ":", value.as_str(), "\n"]);
     }
     out.push_str(path);

@@ -13,6 +13,7 @@ use onggi_base::http::xml_writer::XmlWriter;
 use onggi_cluster::metadata::bucket::BucketSetting;
 use onggi_services::Services;
 
+use crate::S3Options;
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::reply::{self, APPLICATION_XML, Reply, ReplyBody};
 use crate::request::Request;
@@ -242,10 +243,15 @@ pub async fn delete_bucket_cors(services: &Services, request: Request) -> Result
     Ok(reply::empty(StatusCode::NO_CONTENT))
 }
 
-/// A bucket without rules allows nothing. A missing bucket gets the same response, so that a preflight does not reveal
+/// A bucket without rules allows only `cors_origins`. A missing bucket gets the same response, so that a preflight does not reveal
 /// whether a bucket exists.
-pub async fn answer_preflight(services: &Services, target: &Target, headers: &HeaderMap) -> Result<Reply> {
-    let rules = rules(services, target).await?;
+pub async fn answer_preflight(
+    services: &Services,
+    options: &S3Options,
+    target: &Target,
+    headers: &HeaderMap,
+) -> Result<Reply> {
+    let rules = rules(services, options, target).await?;
     let mut reply = reply::empty(StatusCode::OK);
     reply.headers_mut().extend(preflight(&rules, headers)?);
     Ok(reply)
@@ -253,8 +259,14 @@ pub async fn answer_preflight(services: &Services, target: &Target, headers: &He
 
 /// Returns the headers for the response to a request with an `Origin`, whether it succeeds or not. `Vary` prevents
 /// caches from mixing up origins.
-pub async fn response_headers(services: &Services, target: &Target, method: &Method, headers: &HeaderMap) -> HeaderMap {
-    let rules = rules(services, target).await.unwrap_or_default();
+pub async fn response_headers(
+    services: &Services,
+    options: &S3Options,
+    target: &Target,
+    method: &Method,
+    headers: &HeaderMap,
+) -> HeaderMap {
+    let rules = rules(services, options, target).await.unwrap_or_default();
     let mut reply = actual(&rules, method, headers);
     if !rules.is_empty() && reply.is_empty() {
         reply.insert(VARY, HeaderValue::from_static("Origin"));
@@ -262,15 +274,27 @@ pub async fn response_headers(services: &Services, target: &Target, method: &Met
     reply
 }
 
-async fn rules(services: &Services, target: &Target) -> Result<Vec<CorsRule>> {
-    let Ok(bucket) = target.bucket() else { return Ok(Vec::new()) };
-    let stored = match services.buckets.cors_for_preflight(bucket).await.map_err(Into::into) {
-        Ok(stored) if stored.is_empty() => return Ok(Vec::new()),
-        Ok(stored) => stored,
-        Err(error) if is_missing(&error) => return Ok(Vec::new()),
-        Err(error) => return Err(error),
+async fn rules(services: &Services, options: &S3Options, target: &Target) -> Result<Vec<CorsRule>> {
+    let Ok(bucket) = target.bucket() else { return Ok(default_rules(options)) };
+    match services.buckets.cors_for_preflight(bucket).await.map_err(Into::into) {
+        Ok(stored) if stored.is_empty() => Ok(default_rules(options)),
+        Ok(stored) => parse_configuration(&stored),
+        Err(error) if is_missing(&error) => Ok(default_rules(options)),
+        Err(error) => Err(error),
+    }
+}
+
+fn default_rules(options: &S3Options) -> Vec<CorsRule> {
+    let texts = |texts: &[&str]| texts.iter().map(ToString::to_string).collect();
+    let rule = || CorsRule {
+        allowed_origins: options.cors_origins.clone(),
+        allowed_methods: texts(METHODS),
+        allowed_headers: texts(&["*"]),
+        // Browsers ignore the wildcard in requests with credentials.
+        expose_headers: texts(&["ETag", "Content-Range", "Content-Disposition", "Location", "x-amz-version-id", "*"]),
+        ..CorsRule::default()
     };
-    parse_configuration(&stored)
+    (!options.cors_origins.is_empty()).then(rule).into_iter().collect()
 }
 
 fn is_missing(error: &crate::error::S3Error) -> bool {

@@ -1,0 +1,34 @@
+//! Extension: what a layer at the edge adds to a node, such as the endpoints of another store.
+
+use futures::future::BoxFuture;
+use http::Request;
+use onggi_admin::router::System;
+use onggi_base::observability::metrics::Metrics;
+use onggi_s3::reply::Reply;
+use onggi_services::Services;
+
+use crate::unread_body::RequestBody;
+
+/// The parts of a running node.
+#[derive(Clone, Copy)]
+pub struct Inside<'a> {
+    pub services: &'a Services,
+    pub system: &'a dyn System,
+    pub metrics: &'a Metrics,
+}
+
+pub trait Extension: Send + Sync + 'static {
+    /// Runs at each start before requests are accepted, and again if the cluster did not answer. It may create root.
+    fn prepare<'a>(&'a self, services: &'a Services, cluster_name: &'a str) -> BoxFuture<'a, anyhow::Result<()>>;
+
+    /// Returns sentences for the log and the status.
+    fn warnings(&self) -> Vec<String>;
+
+    /// Answers a health check on the S3 port, also while the node starts or is overloaded.
+    fn health(&self, request: &Request<RequestBody>, system: &dyn System) -> Option<Reply>;
+
+    /// Returns whether `answer` takes this path of the S3 port.
+    fn owns(&self, path: &str) -> bool;
+
+    fn answer<'a>(&'a self, request: Request<RequestBody>, inside: Inside<'a>) -> BoxFuture<'a, Reply>;
+}

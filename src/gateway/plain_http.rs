@@ -1,0 +1,48 @@
+//! The web port without TLS (`web.plain_http`).
+//! Owns: what is served that way, and the session's cookie, which browsers accept only under another name.
+//! Invariant: no drive, share link or OAuth token is served over plain HTTP.
+
+use axum::Json;
+use axum::response::{IntoResponse, Response};
+use http::header::{COOKIE, SET_COOKIE};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use onggi_base::observability::access;
+use onggi_web::auth::COOKIE_NAME;
+use serde_json::json;
+
+use crate::front::OperationName;
+
+const SERVED: [&str; 8] = ["healthz", "readyz", "metrics", "admin", "account", "buckets", "console", "docs"];
+
+/// Stands before the cookie's name. The S3 port still finds that name, and removes the cookie.
+const PREFIX: &str = "plain";
+
+pub fn refusal(operation: OperationName) -> Option<Response> {
+    if SERVED.contains(&operation.0) {
+        return None;
+    }
+    access::fails_with("needs_https");
+    let message = "drives and sign-ins of programs need HTTPS: use https:// with the same address";
+    Some((StatusCode::FORBIDDEN, Json(json!({"error": {"code": "needs_https", "message": message}}))).into_response())
+}
+
+pub fn read_cookie(request: &mut HeaderMap) {
+    // On localhost, browsers also send the cookie of a session over HTTPS.
+    let rename =
+        |pair: &str| pair.trim().strip_prefix(PREFIX).filter(|rest| rest.starts_with(COOKIE_NAME)).map(str::to_owned);
+    rewrite(request, COOKIE, |cookies| cookies.split(';').filter_map(rename).collect::<Vec<_>>().join("; "));
+}
+
+pub fn write_cookie(response: &mut HeaderMap) {
+    rewrite(response, SET_COOKIE, |cookie| format!("{PREFIX}{}", cookie.replace("; Secure", "")));
+}
+
+fn rewrite(headers: &mut HeaderMap, name: HeaderName, change: impl Fn(&str) -> String) {
+    let changed: Vec<String> =
+        headers.get_all(&name).iter().filter_map(|value| value.to_str().ok()).map(change).collect();
+    headers.remove(&name);
+    for mut value in changed.into_iter().filter_map(|text| HeaderValue::try_from(text).ok()) {
+        value.set_sensitive(true);
+        headers.append(&name, value);
+    }
+}

@@ -1,0 +1,279 @@
+//! MinIO's admin API, as far as scripts use it. Its users, groups and policies are the IAM identities of the caller's
+//! account, and its service accounts are access keys.
+//! Owns: the table of calls, and who may make them.
+//! Invariant: a limited key gets in only if it is the own key of an IAM user, and that user's policies name the call.
+
+mod groups;
+mod keys;
+mod policies;
+mod server;
+mod users;
+
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, Request, StatusCode};
+use onggi_base::observability::access;
+use onggi_cluster::id::UserId;
+use onggi_cluster::metadata::account::iam::{IamChange, IamKind, IamPolicy, IamUserRecord, ListIdentities};
+use onggi_cluster::metadata::outcome::Refusal;
+use onggi_gateway::extension::Inside;
+use onggi_gateway::unread_body::RequestBody;
+use onggi_s3::auth::{SignedRequest, secret_of, session_token};
+use onggi_s3::error::{ErrorCode, S3Error};
+use onggi_s3::reply::{self, Reply, ReplyBody};
+use onggi_s3::request_body::{self, DocumentProof};
+use onggi_s3::router::{Query, Target};
+use onggi_services::accounts::identity::{IdentityService, NewIamUser};
+use onggi_services::{Error, KeyPair, KeyPart, Principal, Secret, Services};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::fault::{Fault, Result};
+use crate::policy::AdminRights;
+use crate::{Endpoints, sealed};
+
+pub const PATH_PREFIX: &str = "/minio/admin/";
+
+/// Identities or keys per read.
+const PAGE: usize = 1000;
+
+/// One request, from an authenticated caller.
+struct Call<'a> {
+    endpoints: &'a Endpoints,
+    inside: Inside<'a>,
+    identity: &'a IdentityService,
+    caller: Caller,
+    account: UserId,
+    secret: Secret,
+    query: Query,
+    body: Bytes,
+}
+
+pub async fn answer(endpoints: &Endpoints, request: Request<RequestBody>, inside: Inside<'_>) -> Result<Reply> {
+    let (head, body) = request.into_parts();
+    let query = Query::parse(head.uri.query().unwrap_or(""))?;
+    let (method, uri, headers) = (&head.method, &head.uri, &head.headers);
+    let signed =
+        SignedRequest { method, uri, headers, query: &query, target: &Target::Service, now: SystemTime::now() };
+    let (mut principal, mut secret, token) = (None, None, session_token(headers, &query));
+    let (found, kept) = (&mut principal, &mut secret);
+    let look_up = |access_key| async move {
+        *kept = secret_of(inside.services, access_key, token, found).await?;
+        Ok(kept.clone())
+    };
+    let proven = endpoints.authenticator.authenticate(signed, look_up).await?;
+    let (principal, secret) = principal.zip(secret).ok_or_else(Fault::denied)?;
+    access::is_asked_by(&principal.name);
+    let (account, caller) = (principal.user, Caller::of(inside.services, principal).await?);
+    let body = request_body::RequestBody::new(body, proven.body).into_document(headers, DocumentProof::IfSent).await?;
+    let call = Call { endpoints, inside, identity: &inside.services.identity, caller, account, secret, query, body };
+    let name = uri.path().strip_prefix("/minio/admin/v3/").unwrap_or(uri.path());
+    let reply = call.run(method.as_str(), name).await?;
+    if method != http::Method::GET {
+        let (user, access_key) = (&call.caller.principal.name, &call.caller.principal.access_key);
+        tracing::info!(target: "onggi::audit", %user, %access_key, action = name, query = uri.query(), "IAM changed");
+    }
+    Ok(reply)
+}
+
+impl Call<'_> {
+    async fn run(&self, method: &str, name: &str) -> Result<Reply> {
+        match (method, name) {
+            ("GET", "info") => self.info().await,
+            ("PUT", "set-bucket-quota") => self.set_quota().await,
+            ("GET", "get-bucket-quota") => self.quota().await,
+
+            ("PUT", "add-user") => self.add_user().await,
+            ("DELETE", "remove-user") => self.remove_user().await,
+            ("PUT", "set-user-status") => self.set_user_status().await,
+            ("GET", "user-info") => self.user_info().await,
+            ("GET", "list-users") => self.list_users().await,
+
+            ("PUT", "update-group-members") => self.update_group().await,
+            ("PUT", "set-group-status") => self.set_group_status().await,
+            ("GET", "group") => self.group_info().await,
+            ("GET", "groups") => self.list_groups().await,
+
+            ("PUT", "add-canned-policy") => self.add_policy().await,
+            ("DELETE", "remove-canned-policy") => self.remove_policy().await,
+            ("GET", "info-canned-policy") => self.policy_info().await,
+            ("GET", "list-canned-policies") => self.list_policies().await,
+            ("PUT", "set-user-or-group-policy") => self.set_policies().await,
+            ("POST", "idp/builtin/policy/attach") => self.attach(true).await,
+            ("POST", "idp/builtin/policy/detach") => self.attach(false).await,
+            ("GET", "idp/builtin/policy-entities") => self.policy_entities().await,
+
+            ("PUT", "add-service-account") => self.add_key().await,
+            ("POST", "update-service-account") => self.update_key().await,
+            ("DELETE", "delete-service-account") => self.delete_key().await,
+            ("GET", "info-service-account" | "info-access-key") => self.key_info().await,
+            ("GET", "list-service-accounts") => self.list_keys().await,
+            ("GET", "list-access-keys-bulk") => self.list_keys_of_users().await,
+            _ => Err(Fault::not_implemented(&format!("The call `{name}` of MinIO's admin API"))),
+        }
+    }
+
+    fn parameter(&self, name: &str) -> Result<&str> {
+        let value = self.query.get(name).filter(|value| !value.is_empty());
+        value.ok_or_else(|| Fault::invalid(format!("The parameter {name} is missing")))
+    }
+
+    fn parameters(&self, name: &str) -> Vec<String> {
+        self.query.iter().filter(|(given, _)| *given == name).map(|(_, value)| value.to_owned()).collect()
+    }
+
+    fn is_enabled(status: &str) -> Result<bool> {
+        match status {
+            "enabled" | "on" => Ok(true),
+            "disabled" | "off" => Ok(false),
+            _ => Err(Fault::invalid("The status must be enabled or disabled")),
+        }
+    }
+
+    /// Parses a body that carries secrets.
+    async fn opened<T: DeserializeOwned>(&self) -> Result<T> {
+        let text = sealed::open(&self.secret, &self.body).await;
+        let text = text.ok_or_else(|| Fault::invalid("The body is not encrypted with the caller's secret key"))?;
+        // The error could quote a secret.
+        serde_json::from_slice(&text).map_err(|_| Fault::invalid("The body does not have the expected fields"))
+    }
+
+    async fn sealed_reply(&self, value: &Value) -> Result<Reply> {
+        let sealed = sealed::seal(&self.secret, value.to_string().into_bytes()).await;
+        let sealed = sealed.ok_or(S3Error::new(ErrorCode::InternalError))?;
+        Ok(reply::with_body(StatusCode::OK, ReplyBody::Whole(sealed.into())))
+    }
+
+    /// `name` is a stored name, as in the next functions.
+    async fn find(&self, name: &str) -> Result<Option<IamUserRecord>> {
+        Ok(existing(self.identity.iam_user(self.account, name).await)?)
+    }
+
+    async fn change(&self, name: &str, change: IamChange) -> Result<()> {
+        Ok(self.identity.change_iam_user(self.account, name, change).await?)
+    }
+
+    /// Returns the identity, which is created unless it exists.
+    async fn ensure(&self, name: String, kind: IamKind, policies: Vec<IamPolicy>) -> Result<IamUserRecord> {
+        if let Some(found) = self.find(&name).await? {
+            return Ok(found);
+        }
+        let new = NewIamUser {
+            name: name.clone(),
+            path: "/".to_owned(),
+            tags: Vec::new(),
+            description: String::new(),
+            kind,
+            policies,
+        };
+        match self.identity.create_iam_user(self.account, new).await {
+            // Another script was faster.
+            Err(error @ Error::Refused(Refusal::IamUserExists)) => self.find(&name).await?.ok_or(error.into()),
+            created => Ok(created?),
+        }
+    }
+
+    /// Returns all identities whose stored names have this prefix, without their policies.
+    async fn all(&self, kind: &'static str) -> Result<Vec<IamUserRecord>> {
+        let (mut all, mut next) = (Vec::new(), Some(String::new()));
+        while let Some(after) = next {
+            let list = ListIdentities { kind, path_prefix: String::new(), after, limit: PAGE };
+            let page = self.identity.list_identities(self.account, list).await?;
+            all.extend(page.identities);
+            next = page.next;
+        }
+        Ok(all)
+    }
+
+    /// Returns the members of a group, or those that have a policy.
+    async fn linked(&self, name: &str) -> Result<Vec<IamUserRecord>> {
+        let (mut all, mut next) = (Vec::new(), Some(String::new()));
+        while let Some(after) = next {
+            let page = self.identity.list_linked(self.account, name, &after, PAGE).await?;
+            all.extend(page.identities);
+            next = page.next;
+        }
+        Ok(all)
+    }
+}
+
+pub struct Caller {
+    principal: Principal,
+    /// `None` for a key with all rights of its account.
+    rights: Option<AdminRights>,
+}
+
+impl Caller {
+    pub async fn of(services: &Services, principal: Principal) -> Result<Self> {
+        let Some(limits) = &principal.limits else { return Ok(Self { principal, rights: None }) };
+        // Sessions and service accounts may have further limits, which they must not escape.
+        let is_own_key = |name: &&str| *name == principal.access_key && limits.session_token.is_none();
+        let name = limits.identity.as_ref().map(|identity| identity.name.as_str()).filter(is_own_key);
+        let user = services.identity.iam_identity(principal.user, name.ok_or_else(Fault::denied)?).await?;
+        let rights = Some(AdminRights::of(user.policies.iter().map(|policy| policy.document.as_str())));
+        Ok(Self { principal, rights })
+    }
+
+    /// For calls about the caller's account. `action` is without `admin:`.
+    fn require(&self, action: &str) -> Result<()> {
+        if self.rights.as_ref().is_none_or(|rights| rights.allow(action)) { Ok(()) } else { Err(Fault::denied()) }
+    }
+
+    /// For calls about the whole cluster.
+    pub fn require_operator(&self, action: &str) -> Result<()> {
+        if self.principal.admin || self.principal.user == UserId::ROOT {
+            self.require(action)
+        } else {
+            Err(Fault::denied())
+        }
+    }
+
+    /// For calls about `user`, who needs no Allow for them.
+    fn require_unless_self(&self, user: &str, action: &str) -> Result<()> {
+        match &self.rights {
+            Some(rights) if user == self.principal.access_key && !rights.deny(action) => Ok(()),
+            _ => self.require(action),
+        }
+    }
+}
+
+/// Returns `None` where the error says that there is no such thing.
+pub fn existing<T>(found: Result<T, Error>) -> Result<Option<T>, Error> {
+    match found {
+        Err(Error::Refused(Refusal::NoSuchIamUser | Refusal::NoSuchAccessKey | Refusal::NoSuchBucket)) => Ok(None),
+        found => found.map(Some),
+    }
+}
+
+/// Unlike Onggi's own secret keys, MinIO's may have spaces and any letters.
+pub fn key_pair(access_key: String, secret: String) -> Result<KeyPair, KeyPart> {
+    let stand_in = secret.chars().map(|character| if character.is_control() { ' ' } else { 'x' }).collect();
+    Ok(KeyPair { secret: Secret::new(secret), ..KeyPair::chosen(access_key, stand_in)? })
+}
+
+/// Checks the name of a user, group or policy. It cannot have the slash that separates kinds in stored names.
+fn check_name(name: &str) -> Result<&str> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"+=.@_-".contains(&byte);
+    match (1..=110).contains(&name.len()) && name.bytes().all(is_allowed) {
+        true => Ok(name),
+        false => Err(Fault::invalid("A name must have 1 to 110 letters, digits and characters of +=.@_-")),
+    }
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
+    let text =
+        onggi_base::text::read(body).map_err(|cause| Fault::refused("XMinioMalformedJSON", cause.to_string()))?;
+    serde_json::from_str(&text).map_err(|error| Fault::refused("XMinioMalformedJSON", error.to_string()))
+}
+
+fn done() -> Result<Reply> {
+    Ok(reply::empty(StatusCode::OK))
+}
+
+pub fn json_reply(value: &Value) -> Reply {
+    let mut reply = reply::with_body(StatusCode::OK, ReplyBody::Whole(value.to_string().into()));
+    reply.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    reply
+}

@@ -1,0 +1,111 @@
+//! `mc admin group`. A group is an IAM group.
+//! Invariant: a disabled group has no policy attached. Its tags remember those that it gets back.
+
+use onggi_base::http::timestamp::iso_8601;
+use onggi_cluster::metadata::account::iam::{GROUP, IamChange, IamKind, IamUserRecord, MANAGED_POLICY};
+use onggi_s3::reply::Reply;
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::admin::policies::policies_of;
+use crate::admin::{Call, check_name, done, json_reply, parse};
+use crate::fault::{Fault, Result};
+
+/// The tag of a disabled group.
+const DISABLED: &str = "disabled-by-mc";
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Members {
+    group: String,
+    members: Option<Vec<String>>,
+    #[serde(default)]
+    is_remove: bool,
+}
+
+pub fn is_disabled(identity: &IamUserRecord) -> bool {
+    identity.kind == IamKind::Group && identity.tags.iter().any(|(name, _)| name == DISABLED)
+}
+
+/// Returns the stored names of the policies that a disabled group gets back.
+pub fn remembered(group: &IamUserRecord) -> impl Iterator<Item = &String> {
+    group.tags.iter().map(|(name, _)| name).filter(|name| is_disabled(group) && name.starts_with(MANAGED_POLICY))
+}
+
+pub fn tag(names: impl IntoIterator<Item = String>) -> IamChange {
+    IamChange::Tag { set: names.into_iter().map(|name| (name, String::new())).collect(), remove: Vec::new() }
+}
+
+impl Call<'_> {
+    pub(super) async fn group(&self, name: &str) -> Result<IamUserRecord> {
+        let found = self.find(&format!("{GROUP}{}", check_name(name)?)).await?;
+        found.ok_or_else(|| Fault::missing("XMinioAdminNoSuchGroup", "group"))
+    }
+
+    /// Adding creates the group. Removing nobody deletes it.
+    pub(super) async fn update_group(&self) -> Result<Reply> {
+        let Members { group, members, is_remove } = parse(&self.body)?;
+        self.caller.require(if is_remove { "RemoveUserFromGroup" } else { "AddUserToGroup" })?;
+        let mut users = Vec::new();
+        for member in members.unwrap_or_default() {
+            users.push(self.user(&member).await?);
+        }
+        let group = match is_remove {
+            true => self.group(&group).await?,
+            false => self.ensure(format!("{GROUP}{}", check_name(&group)?), IamKind::Group, Vec::new()).await?,
+        };
+        for user in users.iter().filter(|user| user.links.contains(&group.name) == is_remove) {
+            let name = group.name.clone();
+            let change = if is_remove { IamChange::Unlink { from: name } } else { IamChange::Link { to: name } };
+            self.change(&user.name, change).await?;
+        }
+        if is_remove && users.is_empty() {
+            if !self.linked(&group.name).await?.is_empty() {
+                return Err(Fault::refused("XMinioAdminGroupNotEmpty", "The group has members, and cannot be removed"));
+            }
+            self.remove(group).await?;
+        }
+        done()
+    }
+
+    /// The tags come first and go last, so that repeating an interrupted call loses no policy.
+    pub(super) async fn set_group_status(&self) -> Result<Reply> {
+        let is_enabled = Self::is_enabled(self.parameter("status")?)?;
+        self.caller.require(if is_enabled { "EnableGroup" } else { "DisableGroup" })?;
+        let group = self.group(self.parameter("group")?).await?;
+        if is_enabled {
+            let mut remove: Vec<String> = remembered(&group).cloned().collect();
+            for to in &remove {
+                self.change(&group.name, IamChange::Link { to: to.clone() }).await?;
+            }
+            remove.push(DISABLED.to_owned());
+            self.change(&group.name, IamChange::Tag { set: Vec::new(), remove }).await?;
+        } else if group.policies.is_empty() {
+            self.change(&group.name, tag(group.links.iter().cloned().chain([DISABLED.to_owned()]))).await?;
+            for from in group.links {
+                self.change(&group.name, IamChange::Unlink { from }).await?;
+            }
+        } else {
+            return Err(Fault::not_implemented("Disabling a group with inline policies"));
+        }
+        done()
+    }
+
+    pub(super) async fn group_info(&self) -> Result<Reply> {
+        self.caller.require("GetGroup")?;
+        let group = self.group(self.parameter("group")?).await?;
+        let members: Vec<String> = self.linked(&group.name).await?.into_iter().map(|user| user.name).collect();
+        Ok(json_reply(&json!({
+            "name": group.shown_name(),
+            "status": if is_disabled(&group) { "disabled" } else { "enabled" },
+            "members": members,
+            "policy": policies_of(&group).join(","),
+            "updatedAt": iso_8601(group.created_ms),
+        })))
+    }
+
+    pub(super) async fn list_groups(&self) -> Result<Reply> {
+        self.caller.require("ListGroups")?;
+        Ok(json_reply(&self.all(GROUP).await?.iter().map(IamUserRecord::shown_name).collect()))
+    }
+}

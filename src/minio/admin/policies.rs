@@ -1,0 +1,222 @@
+//! `mc admin policy`. A policy is a managed policy. A built-in one is stored when it is first attached.
+
+use std::time::SystemTime;
+
+use onggi_base::http::timestamp::{iso_8601, unix_seconds};
+use onggi_cluster::metadata::account::iam::{GROUP, IamChange, IamKind, IamPolicy, IamUserRecord, MANAGED_POLICY};
+use onggi_s3::reply::Reply;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use crate::admin::groups::{is_disabled, remembered, tag};
+use crate::admin::{Call, check_name, done, json_reply, parse};
+use crate::fault::{Fault, Result};
+use crate::policy;
+
+#[derive(Deserialize)]
+struct Association {
+    policies: Vec<String>,
+    #[serde(default)]
+    user: String,
+    #[serde(default)]
+    group: String,
+}
+
+/// Returns the stored names of the policies of a user or group.
+fn stored_names(identity: &IamUserRecord) -> Vec<String> {
+    let attached = identity.links.iter().filter(|link| link.starts_with(MANAGED_POLICY));
+    let mut names: Vec<String> = attached.chain(remembered(identity)).cloned().collect();
+    names.sort();
+    names.dedup();
+    names
+}
+
+pub fn policies_of(identity: &IamUserRecord) -> Vec<String> {
+    stored_names(identity).iter().filter_map(|name| Some(name.rsplit('/').next()?.to_owned())).collect()
+}
+
+fn stored_name(name: &str) -> Result<String> {
+    Ok(format!("{MANAGED_POLICY}{}", check_name(name)?))
+}
+
+fn document(policy: &IamUserRecord) -> &str {
+    let IamKind::ManagedPolicy { version } = &policy.kind else { return "" };
+    policy.policy(version).map_or("", |version| &version.document)
+}
+
+fn no_such_policy() -> Fault {
+    Fault::missing("XMinioAdminNoSuchPolicy", "policy")
+}
+
+impl Call<'_> {
+    async fn ensure_policy(&self, name: &str, document: String) -> Result<IamUserRecord> {
+        let first = IamPolicy { name: "v1".to_owned(), document };
+        self.ensure(stored_name(name)?, IamKind::ManagedPolicy { version: first.name.clone() }, vec![first]).await
+    }
+
+    /// Keeps only the version that counts.
+    async fn prune(&self, policy: &IamUserRecord) -> Result<()> {
+        let IamKind::ManagedPolicy { version } = &policy.kind else { return Ok(()) };
+        for old in policy.policies.iter().filter(|old| old.name != *version) {
+            self.change(&policy.name, IamChange::DeletePolicy { policy: old.name.clone() }).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn add_policy(&self) -> Result<Reply> {
+        self.caller.require("CreatePolicy")?;
+        let new = policy::stored(&parse(&self.body)?)?;
+        let standing = self.ensure_policy(self.parameter("name")?, new.clone()).await?;
+        if document(&standing) != new {
+            self.prune(&standing).await?;
+            self.change(&standing.name, IamChange::AddVersion { document: new, is_default: true }).await?;
+        }
+        done()
+    }
+
+    pub(super) async fn remove_policy(&self) -> Result<Reply> {
+        self.caller.require("DeletePolicy")?;
+        let name = self.parameter("name")?;
+        if policy::built_in(name).is_some() {
+            return Err(Fault::invalid("A built-in policy cannot be removed"));
+        }
+        let Some(policy) = self.find(&stored_name(name)?).await? else { return done() };
+        let is_remembered = self.all(GROUP).await?.iter().any(|group| stored_names(group).contains(&policy.name));
+        if is_remembered || !self.linked(&policy.name).await?.is_empty() {
+            return Err(Fault::refused("XMinioIAMPolicyInUse", "The policy is in use, and cannot be removed"));
+        }
+        self.prune(&policy).await?;
+        self.change(&policy.name, IamChange::Delete).await?;
+        done()
+    }
+
+    /// Returns the document, and when the policy was made.
+    async fn shown_policy(&self, name: &str) -> Result<(Value, u64)> {
+        match self.find(&stored_name(name)?).await? {
+            Some(found) => Ok((policy::shown(document(&found)), found.created_ms)),
+            None => Ok((policy::built_in(name).ok_or_else(no_such_policy)?, 0)),
+        }
+    }
+
+    pub(super) async fn policy_info(&self) -> Result<Reply> {
+        self.caller.require("GetPolicy")?;
+        let name = self.parameter("name")?;
+        let (document, created_ms) = self.shown_policy(name).await?;
+        Ok(json_reply(&match self.query.get("v") {
+            Some("2") => json!({"PolicyName": name, "Policy": document, "CreateDate": iso_8601(created_ms)}),
+            _ => document,
+        }))
+    }
+
+    async fn policy_names(&self) -> Result<Vec<String>> {
+        let stored = self.all(MANAGED_POLICY).await?;
+        Ok(stored.iter().map(IamUserRecord::shown_name).chain(policy::BUILT_IN).map(str::to_owned).collect())
+    }
+
+    pub(super) async fn list_policies(&self) -> Result<Reply> {
+        self.caller.require("ListUserPolicies")?;
+        let mut policies = Map::new();
+        for name in self.policy_names().await? {
+            policies.insert(name.clone(), self.shown_policy(&name).await?.0);
+        }
+        Ok(json_reply(&policies.into()))
+    }
+
+    /// Returns the stored names. Fails unless all exist.
+    async fn attachable(&self, names: &[String]) -> Result<Vec<String>> {
+        let mut stored = Vec::new();
+        for name in names {
+            let found = match policy::built_in(name) {
+                Some(built_in) => self.ensure_policy(name, policy::stored(&built_in)?).await?,
+                None => self.find(&stored_name(name)?).await?.ok_or_else(no_such_policy)?,
+            };
+            stored.push(found.name);
+        }
+        Ok(stored)
+    }
+
+    async fn link(&self, identity: &IamUserRecord, policy: &str, is_attached: bool) -> Result<()> {
+        let policy = policy.to_owned();
+        let change = match (is_attached, identity.links.contains(&policy)) {
+            (true, _) if is_disabled(identity) => tag([policy]),
+            (true, _) => IamChange::Link { to: policy },
+            (false, true) => IamChange::Unlink { from: policy },
+            (false, false) => IamChange::Tag { set: Vec::new(), remove: vec![policy] },
+        };
+        self.change(&identity.name, change).await
+    }
+
+    pub(super) async fn attach(&self, is_attached: bool) -> Result<Reply> {
+        self.caller.require("UpdatePolicyAssociation")?;
+        let Association { policies, user, group } = self.opened().await?;
+        let identity = match (user.is_empty(), group.is_empty()) {
+            (false, true) => self.user(&user).await?,
+            (true, false) => self.group(&group).await?,
+            _ => return Err(Fault::invalid("Name either a user or a group")),
+        };
+        let (standing, mut changed) = (stored_names(&identity), Vec::new());
+        for (name, stored) in policies.iter().zip(self.attachable(&policies).await?) {
+            if standing.contains(&stored) != is_attached && !changed.contains(&name) {
+                self.link(&identity, &stored, is_attached).await?;
+                changed.push(name);
+            }
+        }
+        if changed.is_empty() {
+            let message = "The specified policy change is already in effect";
+            return Err(Fault::refused("XMinioAdminPolicyChangeAlreadyApplied", message));
+        }
+        let field = if is_attached { "policiesAttached" } else { "policiesDetached" };
+        self.sealed_reply(&json!({field: changed, "updatedAt": now()})).await
+    }
+
+    /// Replaces all policies. The new ones come first, because one of them may deny something.
+    pub(super) async fn set_policies(&self) -> Result<Reply> {
+        self.caller.require("AttachUserOrGroupPolicy")?;
+        let name = self.parameter("userOrGroup")?;
+        let is_group = self.query.get("isGroup") == Some("true");
+        let identity = if is_group { self.group(name).await? } else { self.user(name).await? };
+        let names =
+            self.query.get("policyName").unwrap_or("").split(',').map(str::trim).filter(|name| !name.is_empty());
+        let wanted = self.attachable(&names.map(str::to_owned).collect::<Vec<_>>()).await?;
+        for policy in &wanted {
+            self.link(&identity, policy, true).await?;
+        }
+        for policy in stored_names(&identity).iter().filter(|policy| !wanted.contains(policy)) {
+            self.link(&identity, policy, false).await?;
+        }
+        done()
+    }
+
+    pub(super) async fn policy_entities(&self) -> Result<Reply> {
+        self.caller.require("ListUserPolicies")?;
+        let (users, groups) = (self.all("").await?, self.all(GROUP).await?);
+        let [of_users, of_groups, mut of_policies] = ["user", "group", "policy"].map(|name| self.parameters(name));
+        if of_users.is_empty() && of_groups.is_empty() && of_policies.is_empty() {
+            of_policies = users.iter().chain(&groups).flat_map(policies_of).collect();
+            of_policies.sort();
+            of_policies.dedup();
+        }
+        let mappings = |field: &str, all: &[IamUserRecord], wanted: &[String]| -> Vec<Value> {
+            let named = all.iter().filter(|identity| wanted.iter().any(|name| name == identity.shown_name()));
+            named.map(|identity| json!({field: identity.shown_name(), "policies": policies_of(identity)})).collect()
+        };
+        let having = |all: &[IamUserRecord], policy: &String| -> Value {
+            all.iter()
+                .filter(|identity| policies_of(identity).contains(policy))
+                .map(IamUserRecord::shown_name)
+                .collect()
+        };
+        let of_policy = |name| json!({"policy": name, "users": having(&users, name), "groups": having(&groups, name)});
+        let entities = json!({
+            "timestamp": now(),
+            "userMappings": mappings("user", &users, &of_users),
+            "groupMappings": mappings("group", &groups, &of_groups),
+            "policyMappings": of_policies.iter().map(of_policy).collect::<Value>(),
+        });
+        self.sealed_reply(&entities).await
+    }
+}
+
+fn now() -> String {
+    iso_8601(unix_seconds(SystemTime::now()) * 1000)
+}

@@ -1,0 +1,114 @@
+//! `mc admin info` and `mc quota`.
+
+use onggi_admin::message::LocalDisk;
+use onggi_s3::reply::Reply;
+use onggi_services::{BucketName, Principal};
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use crate::admin::{Call, done, json_reply, parse};
+use crate::fault::{Fault, Result};
+use crate::survey::{Survey, used_bytes};
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Quota {
+    size: u64,
+    /// The older name of `size`.
+    quota: u64,
+    quotatype: String,
+    rate: u64,
+    requests: u64,
+}
+
+impl Call<'_> {
+    pub(super) async fn info(&self) -> Result<Reply> {
+        self.caller.require_operator("ServerInfo")?;
+        Ok(json_reply(&info(&*self.endpoints.surveys.current(self.inside).await?)))
+    }
+
+    fn bucket(&self) -> Result<BucketName> {
+        let name = BucketName::parse(self.parameter("bucket")?)?;
+        if name.is_of_drive() { Err(Fault::invalid("A drive has the quota of its user")) } else { Ok(name) }
+    }
+
+    pub(super) async fn set_quota(&self) -> Result<Reply> {
+        self.caller.require_operator("SetBucketQuota")?;
+        let Quota { size, quota, quotatype, rate, requests } = parse(&self.body)?;
+        if rate > 0 || requests > 0 || !["", "hard"].contains(&quotatype.as_str()) {
+            return Err(Fault::not_implemented("A quota other than a hard limit on the size"));
+        }
+        let bytes = [size, quota].into_iter().find(|bytes| *bytes > 0);
+        self.inside.services.buckets.set_quota(&self.bucket()?, bytes).await?;
+        done()
+    }
+
+    pub(super) async fn quota(&self) -> Result<Reply> {
+        self.caller.require_operator("GetBucketQuota")?;
+        let (buckets, name) = (&self.inside.services.buckets, self.bucket()?);
+        let owner = Principal::new(self.identity.user(buckets.owner(&name).await?).await?, String::new());
+        Ok(json_reply(&match buckets.get(&owner, &name).await?.quota_bytes {
+            Some(bytes) => json!({"quota": bytes, "size": bytes, "quotatype": "hard"}),
+            None => json!({"quota": 0, "size": 0}),
+        }))
+    }
+}
+
+/// All disks count as one erasure set of one pool.
+fn info(survey: &Survey) -> Value {
+    let state = |is_up: bool| if is_up { "online" } else { "offline" };
+    let network: Map<String, Value> = survey
+        .machines
+        .iter()
+        .map(|machine| (machine.address.clone(), state(machine.status.is_some()).into()))
+        .collect();
+    let mut indexes = 0..;
+    let mut servers = Vec::new();
+    for machine in &survey.machines {
+        let status = machine.status.as_ref();
+        let disks = status.iter().flat_map(|status| &status.drives).zip(&mut indexes);
+        servers.push(json!({
+            "state": state(status.is_some()),
+            "endpoint": machine.address,
+            "uptime": status.map_or(0, |status| status.uptime_seconds),
+            "version": status.map(|status| format!("Onggi {}", status.version)),
+            "network": network,
+            "drives": disks.map(|(disk, index)| described(disk, index)).collect::<Value>(),
+            "poolNumber": 1,
+            "poolNumbers": [1],
+        }));
+    }
+    let ((online, offline), parity) = (survey.disks(), survey.here.safety.disks_may_fail);
+    json!({
+        "mode": state(survey.here.ready),
+        "buckets": {"count": survey.buckets.len()},
+        "objects": {"count": survey.sum(|counters| counters.objects)},
+        "versions": {"count": survey.sum(|counters| counters.versions)},
+        "deletemarkers": {"count": survey.sum(|counters| counters.delete_markers)},
+        "usage": {"size": survey.sum(|counters| counters.bytes)},
+        "backend": {
+            "backendType": "Erasure",
+            "onlineDisks": online,
+            "offlineDisks": offline,
+            "standardSCParity": parity,
+            "rrSCParity": parity,
+            "totalSets": [1],
+            "totalDrivesPerSet": [online + offline],
+        },
+        "servers": servers,
+    })
+}
+
+fn described(disk: &LocalDisk, index: u64) -> Value {
+    json!({
+        "endpoint": disk.data_dir,
+        "path": disk.data_dir,
+        "state": if disk.failure.is_none() { "ok" } else { "faulty" },
+        "totalspace": used_bytes(disk) + disk.drive.free_bytes,
+        "usedspace": used_bytes(disk),
+        "availspace": disk.drive.free_bytes,
+        "pool_index": 0,
+        "set_index": 0,
+        "disk_index": index,
+    })
+}

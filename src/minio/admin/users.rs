@@ -1,0 +1,130 @@
+//! `mc admin user`. A user is an IAM user, with an access key of the same name.
+//! Invariant: a disabled user has a policy that denies everything, which also stops its other keys and its sessions.
+
+use onggi_base::http::timestamp::iso_8601;
+use onggi_cluster::metadata::account::iam::{GROUP, IamChange, IamKind, IamPolicy, IamUserRecord, KeyRights};
+use onggi_s3::reply::Reply;
+use onggi_services::accounts::identity::KeyEntry;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+use crate::admin::policies::policies_of;
+use crate::admin::{Call, check_name, done, existing, json_reply, key_pair};
+use crate::fault::{Fault, Result};
+
+const DISABLED: &str = "disabled-by-mc";
+const DENY_ALL: &str = r#"{"Statement":[{"Effect":"Deny","Action":"*","Resource":"*"}]}"#;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct NewUser {
+    secret_key: String,
+    status: Option<String>,
+}
+
+impl Call<'_> {
+    pub(super) async fn user(&self, name: &str) -> Result<IamUserRecord> {
+        self.find(check_name(name)?).await?.ok_or_else(|| Fault::missing("XMinioAdminNoSuchUser", "user"))
+    }
+
+    /// Returns the key with the user's name. Fails if it is somebody else's.
+    async fn own_key(&self, user: &str) -> Result<Option<KeyEntry>> {
+        let rights = Some(KeyRights::IamUser(user.to_owned()));
+        match existing(self.identity.access_key(user).await)? {
+            Some(entry) if entry.key.user != self.account || entry.rights != rights => {
+                Err(Fault::invalid(format!("The access key {user} is in use")))
+            }
+            found => Ok(found),
+        }
+    }
+
+    /// Also changes the secret of a user that exists.
+    pub(super) async fn add_user(&self) -> Result<Reply> {
+        let name = check_name(self.parameter("accessKey")?)?;
+        self.caller.require_unless_self(name, "CreateUser")?;
+        let NewUser { secret_key, status } = self.opened().await?;
+        let is_enabled = status.as_deref().filter(|status| !status.is_empty()).map_or(Ok(true), Self::is_enabled)?;
+        let pair = key_pair(name.to_owned(), secret_key);
+        let pair = pair.map_err(|part| Fault::invalid(part.problem("The access key", "The secret key")))?;
+        let standing = self.own_key(name).await?;
+        let user = self.ensure(name.to_owned(), IamKind::User, Vec::new()).await?;
+        let rights = (Some(KeyRights::IamUser(name.to_owned())), None);
+        match standing {
+            None => self.identity.add_key(self.account, &pair, "", rights, None).await?,
+            Some(standing) => self.identity.replace_key(standing.key, Some(pair.secret), rights).await?,
+        }
+        self.enable_user(&user, is_enabled).await?;
+        done()
+    }
+
+    pub(super) async fn set_user_status(&self) -> Result<Reply> {
+        let is_enabled = Self::is_enabled(self.parameter("status")?)?;
+        self.caller.require(if is_enabled { "EnableUser" } else { "DisableUser" })?;
+        self.enable_user(&self.user(self.parameter("accessKey")?).await?, is_enabled).await?;
+        done()
+    }
+
+    async fn enable_user(&self, user: &IamUserRecord, is_enabled: bool) -> Result<()> {
+        let name = &user.name;
+        match (is_enabled, user.policy(DISABLED).is_some()) {
+            (true, true) => self.change(name, IamChange::DeletePolicy { policy: DISABLED.to_owned() }).await?,
+            (false, false) => {
+                let policy = IamPolicy { name: DISABLED.to_owned(), document: DENY_ALL.to_owned() };
+                self.change(name, IamChange::PutPolicy(policy)).await?;
+            }
+            _ => {}
+        }
+        if self.own_key(name).await.ok().flatten().is_some_and(|entry| entry.key.enabled != is_enabled) {
+            self.identity.set_access_key_enabled(name, is_enabled, None).await?;
+        }
+        Ok(())
+    }
+
+    /// The keys go first, so that an interruption leaves no key without a policy that denied something.
+    pub(super) async fn remove_user(&self) -> Result<Reply> {
+        self.caller.require("DeleteUser")?;
+        let user = self.user(self.parameter("accessKey")?).await?;
+        for key in self.keys_of(Some(&user.name)).await? {
+            self.identity.delete_access_key(&key.access_key, None).await?;
+        }
+        self.remove(user).await?;
+        done()
+    }
+
+    /// Deletes a user without keys, or a group without members.
+    pub(super) async fn remove(&self, identity: IamUserRecord) -> Result<()> {
+        for from in identity.links {
+            self.change(&identity.name, IamChange::Unlink { from }).await?;
+        }
+        for policy in identity.policies {
+            self.change(&identity.name, IamChange::DeletePolicy { policy: policy.name }).await?;
+        }
+        self.change(&identity.name, IamChange::Delete).await
+    }
+
+    pub(super) async fn user_info(&self) -> Result<Reply> {
+        let name = self.parameter("accessKey")?;
+        self.caller.require_unless_self(name, "GetUser")?;
+        Ok(json_reply(&described(&self.user(name).await?)))
+    }
+
+    pub(super) async fn list_users(&self) -> Result<Reply> {
+        self.caller.require("ListUsers")?;
+        let mut users = Map::new();
+        for listed in self.all("").await? {
+            // Lists leave out the policies.
+            users.extend(self.find(&listed.name).await?.map(|user| (listed.name, described(&user))));
+        }
+        self.sealed_reply(&users.into()).await
+    }
+}
+
+fn described(user: &IamUserRecord) -> Value {
+    let groups: Vec<&str> = user.links.iter().filter_map(|link| link.strip_prefix(GROUP)).collect();
+    json!({
+        "status": if user.policy(DISABLED).is_some() { "disabled" } else { "enabled" },
+        "policyName": policies_of(user).join(","),
+        "memberOf": groups,
+        "updatedAt": iso_8601(user.created_ms),
+    })
+}

@@ -1,0 +1,85 @@
+//! The paths below `/minio/` on the S3 port: health, metrics and the admin API.
+//! Invariant: only health checks, and metrics that the operator made public, answer without credentials.
+
+use anyhow::Result;
+use futures::future::BoxFuture;
+use http::{HeaderValue, Request, StatusCode};
+use onggi_admin::router::System;
+use onggi_gateway::extension::{Extension, Inside};
+use onggi_gateway::front::OperationName;
+use onggi_gateway::unread_body::RequestBody;
+use onggi_s3::auth::{AuthOptions, Authenticator};
+use onggi_s3::reply::{self, Reply};
+use onggi_services::Services;
+
+use crate::setup::Setup;
+use crate::survey::Surveys;
+use crate::{admin, metrics};
+
+const METRICS: [&str; 3] = ["/minio/v2/metrics/", "/minio/metrics/v3", "/minio/prometheus/metrics"];
+
+pub struct Endpoints {
+    pub(crate) setup: Setup,
+    pub(crate) authenticator: Authenticator,
+    pub(crate) surveys: Surveys,
+}
+
+impl Endpoints {
+    pub(crate) fn new(setup: Setup) -> Self {
+        // MinIO's admin clients sign for S3, and for no region.
+        let authenticator = Authenticator::new(AuthOptions { sigv2_presigned: false, ..AuthOptions::default() });
+        Self { setup, authenticator, surveys: Surveys::default() }
+    }
+}
+
+impl Extension for Endpoints {
+    fn prepare<'a>(&'a self, services: &'a Services, cluster_name: &'a str) -> BoxFuture<'a, Result<()>> {
+        Box::pin(self.setup.apply(services, cluster_name))
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        self.setup.warnings()
+    }
+
+    fn health(&self, request: &Request<RequestBody>, system: &dyn System) -> Option<Reply> {
+        let is_ready = || system.problems().is_empty();
+        let is_healthy = match request.uri().path().strip_prefix("/minio/health/")? {
+            "live" => true,
+            "ready" | "cluster/read" => is_ready(),
+            // Asks whether this machine may be stopped.
+            "cluster" if request.uri().query() == Some("maintenance=true") => {
+                if is_ready() && system.status().safety.hosts_may_fail == 0 {
+                    return Some(named("health", reply::empty(StatusCode::PRECONDITION_FAILED)));
+                }
+                is_ready()
+            }
+            "cluster" => is_ready(),
+            _ => return None,
+        };
+        let mut reply = reply::empty(if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE });
+        if !is_ready() {
+            reply.headers_mut().insert("x-minio-server-status", HeaderValue::from_static("offline"));
+        }
+        Some(named("health", reply))
+    }
+
+    fn owns(&self, path: &str) -> bool {
+        path.starts_with(admin::PATH_PREFIX) || METRICS.iter().any(|beginning| path.starts_with(beginning))
+    }
+
+    fn answer<'a>(&'a self, request: Request<RequestBody>, inside: Inside<'a>) -> BoxFuture<'a, Reply> {
+        Box::pin(async move {
+            let path = request.uri().path().to_owned();
+            let (name, answered) = match path.starts_with(admin::PATH_PREFIX) {
+                true => ("admin", admin::answer(self, request, inside).await),
+                false => ("metrics", metrics::answer(self, &request.into_parts().0, inside).await),
+            };
+            named(name, answered.unwrap_or_else(|fault| fault.into_reply(&path)))
+        })
+    }
+}
+
+fn named(operation: &'static str, mut reply: Reply) -> Reply {
+    reply.extensions_mut().insert(OperationName(operation));
+    reply
+}

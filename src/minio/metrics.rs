@@ -1,0 +1,169 @@
+//! MinIO's metrics of version 2, as far as Onggi knows the same figure.
+//! Owns: their names, and the token that `mc admin prometheus generate` makes.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+use std::time::SystemTime;
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::request::Parts;
+use http::{HeaderValue, StatusCode};
+use onggi_base::http::timestamp::unix_seconds;
+use onggi_gateway::extension::Inside;
+use onggi_s3::reply::{self, Reply, ReplyBody};
+use onggi_services::{Error, Services};
+use ring::hmac;
+use serde::Deserialize;
+
+use crate::Endpoints;
+use crate::admin::Caller;
+use crate::fault::{Fault, Result};
+use crate::survey::{Survey, used_bytes};
+
+pub async fn answer(endpoints: &Endpoints, head: &Parts, inside: Inside<'_>) -> Result<Reply> {
+    if !endpoints.setup.has_public_metrics {
+        let token = head.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
+        authenticate(inside.services, token.unwrap_or("")).await?.require_operator("Prometheus")?;
+    }
+    let mut page = Page::default();
+    match head.uri.path() {
+        "/minio/v2/metrics/cluster" | "/minio/prometheus/metrics" => {
+            page.cluster(&*endpoints.surveys.current(inside).await?);
+            page.node(inside);
+        }
+        "/minio/v2/metrics/bucket" => page.buckets(&*endpoints.surveys.current(inside).await?),
+        "/minio/v2/metrics/node" => page.node(inside),
+        path => return Err(Fault::not_implemented(path)),
+    }
+    let mut reply = reply::with_body(StatusCode::OK, ReplyBody::Whole(page.text().into()));
+    reply.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8"));
+    Ok(reply)
+}
+
+#[derive(Deserialize)]
+struct Claims {
+    /// The access key, whose secret signs the token.
+    sub: String,
+    exp: u64,
+}
+
+/// The token is a JWT with HS512.
+async fn authenticate(services: &Services, token: &str) -> Result<Caller> {
+    let parse = || {
+        let (signed, signature) = token.rsplit_once('.')?;
+        let claims: Claims = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(signed.split_once('.')?.1).ok()?).ok()?;
+        Some((signed, URL_SAFE_NO_PAD.decode(signature).ok()?, claims))
+    };
+    let is_current = |(_, _, claims): &(_, _, Claims)| claims.exp > unix_seconds(SystemTime::now());
+    let (signed, signature, claims) = parse().filter(is_current).ok_or_else(Fault::denied)?;
+    let credentials = match services.identity.credentials(&claims.sub).await {
+        Err(Error::UnknownAccessKey | Error::Disabled) => return Err(Fault::denied()),
+        found => found?,
+    };
+    let key = hmac::Key::new(hmac::HMAC_SHA512, credentials.secret.expose().as_bytes());
+    hmac::verify(&key, signed.as_bytes(), &signature).map_err(|_| Fault::denied())?;
+    Caller::of(services, credentials.principal).await
+}
+
+/// Values by name, type and labels.
+#[derive(Default)]
+struct Page(BTreeMap<(&'static str, &'static str), BTreeMap<String, f64>>);
+
+impl Page {
+    fn add(&mut self, name: &'static str, kind: &'static str, labels: String, value: f64) {
+        *self.0.entry((name, kind)).or_default().entry(labels).or_default() += value;
+    }
+
+    fn gauge(&mut self, name: &'static str, value: u64) {
+        self.add(name, "gauge", String::new(), value as f64);
+    }
+
+    fn text(&self) -> String {
+        let mut text = String::new();
+        for ((name, kind), values) in &self.0 {
+            let _ = writeln!(text, "# TYPE minio_{name} {kind}");
+            for (labels, value) in values {
+                let _ = writeln!(text, "minio_{name}{labels} {value}");
+            }
+        }
+        text
+    }
+
+    fn cluster(&mut self, survey: &Survey) {
+        let (stored, room) = (survey.sum(|counters| counters.bytes), survey.here.safety.room_bytes);
+        let free: u64 = survey.statuses().map(|status| status.drive.free_bytes).sum();
+        let used: u64 = survey.statuses().flat_map(|status| &status.drives).map(used_bytes).sum();
+        let (machines, (online, offline)) = (survey.statuses().count(), survey.disks());
+        self.gauge("cluster_capacity_raw_free_bytes", free);
+        self.gauge("cluster_capacity_raw_total_bytes", free + used);
+        self.gauge("cluster_capacity_usable_free_bytes", room);
+        self.gauge("cluster_capacity_usable_total_bytes", room + stored);
+        self.gauge("cluster_usage_total_bytes", stored);
+        self.gauge("cluster_usage_object_total", survey.sum(|counters| counters.objects));
+        self.gauge("cluster_usage_version_total", survey.sum(|counters| counters.versions));
+        self.gauge("cluster_usage_deletemarker_total", survey.sum(|counters| counters.delete_markers));
+        self.gauge("cluster_bucket_total", survey.buckets.len() as u64);
+        self.gauge("cluster_nodes_online_total", machines as u64);
+        self.gauge("cluster_nodes_offline_total", (survey.machines.len() - machines) as u64);
+        self.gauge("cluster_drive_online_total", online as u64);
+        self.gauge("cluster_drive_offline_total", offline as u64);
+        self.gauge("cluster_drive_total", (online + offline) as u64);
+        let is_healthy = u64::from(survey.here.ready && survey.here.safety.volumes_away == 0);
+        self.gauge("cluster_health_status", is_healthy);
+        // All disks count as one erasure set.
+        let quorum = (online as u64).saturating_sub(survey.here.safety.disks_may_fail);
+        for (name, value) in [
+            ("cluster_health_erasure_set_status", is_healthy),
+            ("cluster_health_erasure_set_online_drives", online as u64),
+            ("cluster_health_erasure_set_read_quorum", quorum),
+            ("cluster_health_erasure_set_write_quorum", quorum),
+        ] {
+            self.add(name, "gauge", r#"{pool="0",set="0"}"#.to_owned(), value as f64);
+        }
+    }
+
+    fn buckets(&mut self, survey: &Survey) {
+        for summary in &survey.buckets {
+            for (name, value) in [
+                ("bucket_usage_total_bytes", Some(summary.counters.bytes)),
+                ("bucket_usage_object_total", Some(summary.counters.objects)),
+                ("bucket_usage_version_total", Some(summary.counters.versions)),
+                ("bucket_usage_deletemarker_total", Some(summary.counters.delete_markers)),
+                ("bucket_quota_total_bytes", summary.bucket.quota_bytes),
+            ] {
+                if let Some(value) = value {
+                    self.add(name, "gauge", format!(r#"{{bucket="{}"}}"#, summary.bucket.name), value as f64);
+                }
+            }
+        }
+    }
+
+    /// Takes the figures of this process from its own metrics.
+    fn node(&mut self, inside: Inside<'_>) {
+        self.gauge("node_process_uptime_seconds", inside.system.status().uptime_seconds);
+        for line in inside.metrics.text().lines().filter(|line| line.contains(r#"{api="s3""#)) {
+            let label =
+                |name: &str| line.split_once(&format!("{name}=\"")).and_then(|(_, rest)| rest.split('"').next());
+            let Some(value) = line.rsplit(' ').next().and_then(|value| value.parse().ok()) else { continue };
+            let operation = label("operation").unwrap_or("").to_ascii_lowercase();
+            if ["health", "metrics", "admin"].contains(&operation.as_str()) {
+                continue;
+            }
+            let api = || format!(r#"{{api="{operation}"}}"#);
+            if line.starts_with("onggi_response_bytes_total") {
+                self.add("s3_traffic_sent_bytes", "counter", String::new(), value);
+            } else if line.starts_with("onggi_requests_total") {
+                self.add("s3_requests_total", "counter", api(), value);
+                let errors = match label("status").and_then(|status| status.chars().next()) {
+                    Some('4') => "s3_requests_4xx_errors_total",
+                    Some('5') => "s3_requests_5xx_errors_total",
+                    _ => continue,
+                };
+                self.add(errors, "counter", api(), value);
+                self.add("s3_requests_errors_total", "counter", api(), value);
+            }
+        }
+    }
+}

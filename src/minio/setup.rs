@@ -1,0 +1,140 @@
+//! What MinIO's environment declares, and each start applies: root's key, buckets, webhooks and the named key.
+//! Invariant: every step can be repeated, so the next start completes an interrupted one.
+
+use anyhow::{Context, Result, bail, ensure};
+use onggi_cluster::client::bucket_steps;
+use onggi_cluster::id::UserId;
+use onggi_cluster::metadata::bucket::BucketSetting;
+use onggi_cluster::metadata::outcome::Refusal;
+use onggi_services::accounts::identity::ROOT_KEY;
+use onggi_services::{BucketName, Error, KeyPair, Principal, Secret, Services};
+use serde_json::json;
+
+use crate::admin::existing;
+
+/// MinIO's default for both the user and the password.
+pub const DEFAULT_CREDENTIAL: &str = "minioadmin";
+
+pub struct Setup {
+    pub root: KeyPair,
+    pub buckets: Vec<NewBucket>,
+    pub webhooks: Vec<Webhook>,
+    pub named_key: Option<String>,
+    pub has_public_metrics: bool,
+    /// Other machines can connect without TLS.
+    pub is_plain: bool,
+}
+
+pub struct Webhook {
+    pub name: String,
+    pub url: String,
+    pub token: Option<Secret>,
+}
+
+pub struct NewBucket {
+    name: BucketName,
+    /// What anybody may do.
+    public: Vec<&'static str>,
+}
+
+const DOWNLOAD: [&str; 3] = ["s3:GetBucketLocation", "s3:ListBucket", "s3:GetObject"];
+const UPLOAD: [&str; 5] = [
+    "s3:GetBucketLocation",
+    "s3:PutObject",
+    "s3:DeleteObject",
+    "s3:AbortMultipartUpload",
+    "s3:ListMultipartUploadParts",
+];
+
+impl NewBucket {
+    /// Parses `NAME` or `NAME:ACCESS`, with the words of `mc anonymous set`.
+    pub fn parse(text: &str) -> Result<Self> {
+        let (name, access) = text.split_once(':').unwrap_or((text, "none"));
+        let public = match access {
+            "none" | "private" => Vec::new(),
+            "download" => DOWNLOAD.to_vec(),
+            "upload" => UPLOAD.to_vec(),
+            "public" => [&DOWNLOAD[1..], &UPLOAD[..]].concat(),
+            _ => bail!("{text}: the access must be none, download, upload or public"),
+        };
+        let name = BucketName::parse(name).context(name.to_owned())?;
+        ensure!(!name.is_of_drive(), "{name}: the name is reserved for a drive");
+        Ok(Self { name, public })
+    }
+
+    /// A bucket that exists stays as it is, because somebody may have made it private since.
+    async fn create(&self, services: &Services, root: &Principal) -> Result<()> {
+        if existing(services.buckets.owner(&self.name).await)?.is_some() {
+            return Ok(());
+        }
+        services.buckets.create(root, &self.name, bucket_steps::NewBucket::default()).await?;
+        if !self.public.is_empty() {
+            let resources = [format!("arn:aws:s3:::{}", self.name), format!("arn:aws:s3:::{}/*", self.name)];
+            let statement =
+                json!({"Effect": "Allow", "Principal": {"AWS": ["*"]}, "Action": self.public, "Resource": resources});
+            let policy = json!({"Version": "2012-10-17", "Statement": [statement]}).to_string();
+            services.buckets.set_bucket_setting(root, &self.name, BucketSetting::Policy(policy.into())).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Setup {
+    pub async fn apply(&self, services: &Services, cluster_name: &str) -> Result<()> {
+        services.identity.initialize(cluster_name, &self.root).await.context("create user root")?;
+        self.set_root_key(services).await.context("apply MINIO_ROOT_USER and MINIO_ROOT_PASSWORD")?;
+        let root = Principal::new(services.identity.user(UserId::ROOT).await?, String::new());
+        for bucket in &self.buckets {
+            bucket.create(services, &root).await.with_context(|| format!("create bucket {}", bucket.name))?;
+        }
+        for Webhook { name, url, token } in &self.webhooks {
+            let set = services.notifications.set_target(name.clone(), url.clone(), token.as_ref());
+            set.await.with_context(|| format!("add webhook {name}"))?;
+        }
+        if let Some(name) = &self.named_key
+            && !services.encryption.keys().await?.iter().any(|key| key.name == *name)
+        {
+            services.encryption.create_key(name, None, None).await.with_context(|| format!("create key {name}"))?;
+        }
+        Ok(())
+    }
+
+    /// Replaces the key of the last start, if it differs. The new key comes last, so that it marks the end.
+    async fn set_root_key(&self, services: &Services) -> Result<()> {
+        let (identity, KeyPair { access_key, secret }) = (&services.identity, &self.root);
+        if let Some(standing) = existing(identity.access_key(access_key).await)? {
+            let is_roots = standing.key.user == UserId::ROOT && standing.rights.is_none();
+            ensure!(is_roots, "the access key {access_key} belongs to another user");
+            match identity.credentials(access_key).await {
+                Ok(known) if known.secret == *secret => {
+                    return Ok(services.accounts.set_first_password(UserId::ROOT, secret.clone()).await?);
+                }
+                Ok(_) | Err(Error::Disabled) => {}
+                Err(error) => return Err(error).context("is MINIO_KMS_SECRET_KEY that of the first start?"),
+            }
+        }
+        for entry in identity.access_keys(UserId::ROOT).await? {
+            if (entry.rights.is_none() && entry.key.description == ROOT_KEY) || entry.key.access_key == *access_key {
+                identity.delete_access_key(&entry.key.access_key, None).await?;
+            }
+        }
+        services.accounts.set_password(UserId::ROOT, "root", secret.clone()).await?;
+        match identity.add_key(UserId::ROOT, &self.root, ROOT_KEY, (None, None), None).await {
+            Ok(()) | Err(Error::Refused(Refusal::AccessKeyExists)) => {}
+            Err(error) => return Err(error.into()),
+        }
+        tracing::warn!(access_key, "root has a new access key and password; the old ones are not valid any more");
+        Ok(())
+    }
+
+    pub fn warnings(&self) -> Vec<String> {
+        let warnings = [
+            (self.root.secret.expose() == DEFAULT_CREDENTIAL, "root has the default password: set MINIO_ROOT_PASSWORD"),
+            (
+                self.is_plain,
+                "S3 and the web page accept plain HTTP, which others can read: give --certs-dir a certificate",
+            ),
+        ];
+        warnings.into_iter().filter(|(holds, _)| *holds).map(|(_, warning)| warning.to_owned()).collect()
+    }
+}

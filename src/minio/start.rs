@@ -1,0 +1,226 @@
+//! `minio server …`: turns MinIO's arguments into Onggi's settings.
+//! Owns: which starts are MinIO's, the addresses, the certificates, and where the data lies.
+//! Invariant: a directory that MinIO wrote is never served as an empty store.
+
+mod ellipses;
+mod environment;
+
+use std::ffi::OsString;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, bail, ensure};
+use clap::Parser;
+use onggi_base::config::{Config, Inputs};
+use onggi_services::Secret;
+
+use crate::Endpoints;
+use crate::setup::{NewBucket, Setup};
+use crate::start::environment::Environment;
+
+/// Onggi's files lie in this folder of each directory. No bucket can have its name.
+const OWN_FOLDER: &str = ".onggi";
+const S3_PORT: u16 = 9000;
+const CONSOLE_PORT: u16 = 9001;
+const ANY_LOCAL_PORT: &str = "127.0.0.1:0";
+
+#[derive(Debug, Parser)]
+#[command(name = "minio", about = "Onggi, started with MinIO's arguments", args_override_self = true)]
+struct Arguments {
+    #[arg(value_parser = ["server"])]
+    command: String,
+    /// Data directories, like /data or /disk{1...4} [default: MINIO_VOLUMES]
+    #[arg(value_name = "DIR")]
+    directories: Vec<String>,
+    /// Address of the S3 API [default: :9000]
+    #[arg(long, value_name = "HOST:PORT")]
+    address: Option<String>,
+    /// Address of the web page [default: :9001 if it is free and S3 has :9000, else any port]
+    #[arg(long, value_name = "HOST:PORT")]
+    console_address: Option<String>,
+    /// Directory with public.crt and private.key [default: ~/.minio/certs]
+    #[arg(long, short = 'S', value_name = "DIR")]
+    certs_dir: Option<PathBuf>,
+    #[arg(long, short = 'C', hide = true)]
+    config_dir: Option<PathBuf>,
+    /// Write logs as JSON
+    #[arg(long)]
+    json: bool,
+    // These choose what MinIO prints at its start, and how its old releases made ETags.
+    #[arg(long, short, hide = true, aliases = ["anonymous", "compat", "no-compat"])]
+    quiet: bool,
+}
+
+/// What a node needs in order to start in MinIO's place.
+pub struct Start {
+    pub inputs: Inputs,
+    pub endpoints: Endpoints,
+    /// What was given and has no effect, one sentence each.
+    pub ignored: Vec<String>,
+    /// The master key that `MINIO_KMS_SECRET_KEY` stands for, in hex.
+    pub master_key: Option<Secret>,
+}
+
+/// Settings, each with what it was made from.
+#[derive(Default)]
+struct Settings(Vec<(String, String, String)>);
+
+impl Settings {
+    fn set(&mut self, origin: &str, path: &str, value: impl ToString) {
+        self.0.push((origin.to_owned(), path.to_owned(), value.to_string()));
+    }
+
+    /// Onggi's own variables take precedence.
+    fn into_inputs(mut self, environment: Vec<(String, String)>) -> Inputs {
+        for key in Config::keys() {
+            if environment.iter().any(|(name, _)| *name == key.environment_variable()) {
+                self.0.retain(|(_, path, _)| *path != key.path());
+            }
+        }
+        Inputs { file: None, environment, flags: self.0 }
+    }
+}
+
+impl Start {
+    /// Returns `None` if the arguments, which begin with the program, are not those of `minio server`. `is_own` says
+    /// whether Onggi's command line accepts them.
+    pub fn parse<E>(arguments: &[OsString], is_own: bool, environment: impl FnOnce() -> E) -> Option<Result<Self>>
+    where
+        E: IntoIterator<Item = (String, String)>,
+    {
+        let is_minio = |at: &usize| arguments.get(*at).is_some_and(|word| Path::new(word).ends_with("minio"));
+        // The entry script of MinIO's image takes the command with and without its name.
+        let name_at = [1, 0].into_iter().find(is_minio);
+        let words = &arguments[name_at.unwrap_or(0)..];
+        match Arguments::try_parse_from(words) {
+            Ok(parsed) if name_at.is_some() || !is_own => Some(Self::new(parsed, environment().into_iter().collect())),
+            Err(error) if name_at.is_some() && !is_own && error.use_stderr() => {
+                words.iter().any(|word| word == "server").then(|| Err(error.into()))
+            }
+            _ => None,
+        }
+    }
+
+    fn new(arguments: Arguments, variables: Vec<(String, String)>) -> Result<Self> {
+        let (mut environment, mut settings) = (Environment::new(&variables)?, Settings::default());
+        let volumes = environment.take("MINIO_VOLUMES").unwrap_or_default();
+        let directories = match arguments.directories.is_empty() {
+            true => directories(volumes.split_whitespace())?,
+            false => directories(arguments.directories.iter().map(String::as_str))?,
+        };
+        let data_dirs: Vec<String> = directories.iter().map(|directory| data_dir(directory)).collect::<Result<_>>()?;
+        settings.set("the arguments", "data_dir", &data_dirs[0]);
+        settings.set("the arguments", "storage.more_data_dirs", data_dirs[1..].join(","));
+        if arguments.json {
+            settings.set("--json", "observability.log_format", "json");
+        }
+        let is_plain = listen(&arguments, &mut environment, &mut settings)?;
+        let mut setup = environment.translate(data_dirs.len(), &mut settings)?;
+        let mut ignored = Vec::new();
+        setup.buckets.extend(folders(&directories[0], &mut ignored));
+        let master_key = environment.master_key(&mut setup)?;
+        if master_key.is_some() && Path::new(&data_dirs[0]).join("master-key").exists() {
+            bail!(
+                "MINIO_KMS_SECRET_KEY would not protect this store, which was first started without it, and has its \
+                 master key in {}: start without the variable, and see `onggi admin master-key`",
+                data_dirs[0]
+            );
+        }
+        ignored.extend(environment.rest()?);
+        let endpoints = Endpoints::new(Setup { is_plain, ..setup });
+        Ok(Self { inputs: settings.into_inputs(variables), endpoints, ignored, master_key })
+    }
+}
+
+/// Returns at least one.
+fn directories<'a>(patterns: impl Iterator<Item = &'a str>) -> Result<Vec<PathBuf>> {
+    let mut directories = Vec::new();
+    for pattern in patterns {
+        ensure!(
+            !pattern.contains("://"),
+            "{pattern}: lists of hosts are not implemented. Start one node, and join the others to it \
+             (docs/operate/nodes.md)"
+        );
+        ensure!(!pattern.contains(','), "{pattern}: the name of a data directory cannot have a comma");
+        directories.extend(ellipses::expand(pattern)?.into_iter().map(PathBuf::from));
+    }
+    ensure!(!directories.is_empty(), "name a data directory, as in `minio server /data`, or set MINIO_VOLUMES");
+    Ok(directories)
+}
+
+fn data_dir(directory: &Path) -> Result<String> {
+    ensure!(
+        !directory.join(".minio.sys").exists(),
+        "{} holds MinIO's data, which is not taken over in place. Start on an empty directory, and import the data \
+         (docs/from-minio.md)",
+        directory.display()
+    );
+    // A store that was made with Onggi's own command line.
+    let is_own = ["drive.json", "rocks/CURRENT"].iter().any(|file| directory.join(file).exists());
+    Ok(if is_own { directory.to_owned() } else { directory.join(OWN_FOLDER) }.display().to_string())
+}
+
+/// Returns the buckets that entry scripts have made with `mkdir`.
+fn folders(directory: &Path, ignored: &mut Vec<String>) -> Vec<NewBucket> {
+    let is_own = data_dir(directory).is_ok_and(|data_dir| Path::new(&data_dir) == directory);
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten().filter(|_| !is_own);
+    let mut buckets = Vec::new();
+    for entry in entries.filter(|entry| entry.path().is_dir()) {
+        let Some(bucket) = entry.file_name().to_str().and_then(|name| NewBucket::parse(name).ok()) else { continue };
+        if std::fs::read_dir(entry.path()).is_ok_and(|mut files| files.next().is_some()) {
+            ignored.push(format!("the files in {} are not objects of the bucket: upload them", entry.path().display()));
+        }
+        buckets.push(bucket);
+    }
+    buckets
+}
+
+/// Sets the addresses and the certificate. Returns whether other machines can connect without TLS.
+fn listen(arguments: &Arguments, environment: &mut Environment, settings: &mut Settings) -> Result<bool> {
+    let s3 = arguments.address.clone().or(environment.take("MINIO_ADDRESS")).unwrap_or(format!(":{S3_PORT}"));
+    let s3 = address(&s3).context("--address")?;
+    let console = match arguments.console_address.clone().or(environment.take("MINIO_CONSOLE_ADDRESS")) {
+        Some(console) => address(&console).context("--console-address")?,
+        None if s3.port() == S3_PORT && TcpListener::bind((s3.ip(), CONSOLE_PORT)).is_ok() => {
+            SocketAddr::new(s3.ip(), CONSOLE_PORT)
+        }
+        None => SocketAddr::new(s3.ip(), 0),
+    };
+    settings.set("--address", "s3.listen", s3);
+    match environment.switch("MINIO_BROWSER")? {
+        Some(false) => settings.set("MINIO_BROWSER", "web.listen", ANY_LOCAL_PORT),
+        _ => settings.set("--console-address", "web.listen", console),
+    }
+    // MinIO has no third port, so another program may have any.
+    settings.set("the arguments", "cluster.peer_listen", ANY_LOCAL_PORT);
+
+    let home = arguments.config_dir.clone().or_else(|| Some(Path::new(&environment.home()?).join(".minio")));
+    let certs = arguments.certs_dir.clone().or(home.map(|home| home.join("certs"))).unwrap_or_default();
+    let (certificate, private_key) = (certs.join("public.crt"), certs.join("private.key"));
+    // One of the two, or one that cannot be looked at, is a mistake that must not end in plain HTTP.
+    let is_asked_for = arguments.certs_dir.is_some();
+    let has_tls = [&certificate, &private_key].iter().any(|file| file.try_exists().unwrap_or(is_asked_for));
+    if has_tls {
+        settings.set("--certs-dir", "tls.certificate", certificate.display());
+        settings.set("--certs-dir", "tls.private_key", private_key.display());
+        settings.set("--certs-dir", "s3.tls", true);
+    } else {
+        settings.set("the arguments", "s3.plain_http", true);
+        settings.set("the arguments", "web.plain_http", true);
+    }
+    Ok(!has_tls && !(s3.ip().is_loopback() && console.ip().is_loopback()))
+}
+
+/// Parses `HOST:PORT`. Without a host, it stands for all addresses of IPv4 and IPv6.
+fn address(text: &str) -> Result<SocketAddr> {
+    let invalid = || format!("`{text}` is not an address like :9000 or 127.0.0.1:9000");
+    if let Some(port) = text.strip_prefix(':') {
+        let has_both = std::fs::read("/proc/sys/net/ipv6/bindv6only").is_ok_and(|only| only.starts_with(b"0"));
+        let all = if has_both { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
+        return Ok(SocketAddr::new(all, port.parse().with_context(invalid)?));
+    }
+    text.to_socket_addrs().with_context(invalid)?.min_by_key(SocketAddr::is_ipv6).with_context(invalid)
+}
+
+#[cfg(test)]
+mod start_test;

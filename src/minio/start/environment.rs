@@ -1,0 +1,234 @@
+//! MinIO's environment variables.
+//! Invariant: each `MINIO_…` variable is translated, or named in a warning, or stops the start because it would have
+//! protected something.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use onggi_base::text;
+use onggi_cluster::metadata::named_key::is_key_name;
+use onggi_cluster::metadata::notification::is_target_name;
+use onggi_services::{KeyPair, Secret};
+use ring::hmac;
+
+use crate::admin::key_pair;
+use crate::setup::{DEFAULT_CREDENTIAL, NewBucket, Setup, Webhook};
+use crate::start::Settings;
+
+/// Beginnings of variables that change nothing that Onggi does.
+const HARMLESS: [&str; 6] = [
+    "MINIO_UPDATE",
+    "MINIO_CI_CD",
+    "MINIO_OPTS",
+    "MINIO_CALLHOME_",
+    "MINIO_NOTIFY_WEBHOOK_QUEUE_",
+    "MINIO_NOTIFY_WEBHOOK_COMMENT",
+];
+
+/// Beginnings of variables that protect something, and what to do instead.
+const PROTECTING: [(&str, &str); 7] = [
+    ("MINIO_KMS_", "set MINIO_KMS_SECRET_KEY, or use Vault (docs/s3/encryption.md)"),
+    ("MINIO_AUDIT_", "set ONGGI_AUDIT_WEBHOOK or ONGGI_AUDIT_FILE"),
+    ("MINIO_POLICY_PLUGIN_", "write its decisions as policies"),
+    ("MINIO_POLICY_OPA_", "write its decisions as policies"),
+    ("MINIO_NOTIFY_WEBHOOK_CLIENT_", "give the webhook a token"),
+    ("MINIO_CERT_PASSWD", "decrypt the private key"),
+    ("MINIO_WORM", "use Object Lock"),
+];
+
+/// The variables that were not translated yet. An empty one counts as missing, as in MinIO.
+pub struct Environment {
+    variables: BTreeMap<String, String>,
+    home: Option<String>,
+}
+
+impl Environment {
+    pub fn new(all: &[(String, String)]) -> Result<Self> {
+        let home = all.iter().find(|(name, _)| name == "HOME").map(|(_, home)| home.clone());
+        let mut environment = Self { variables: all.iter().cloned().collect(), home };
+        if let Some(path) = environment.take("MINIO_CONFIG_ENV_FILE") {
+            let text = read(Path::new(&path)).context("MINIO_CONFIG_ENV_FILE")?;
+            environment.variables.extend(text.lines().filter_map(assignment));
+        }
+        environment.variables.retain(|name, value| name.starts_with("MINIO_") && !value.is_empty());
+        Ok(environment)
+    }
+
+    pub fn home(&self) -> Option<&str> {
+        self.home.as_deref()
+    }
+
+    pub fn take(&mut self, name: &str) -> Option<String> {
+        self.variables.remove(name).filter(|value| !value.is_empty())
+    }
+
+    pub fn switch(&mut self, name: &str) -> Result<Option<bool>> {
+        let parse = |value: String| switch(&value).with_context(|| format!("{name} must be `on` or `off`"));
+        self.take(name).map(parse).transpose()
+    }
+
+    /// `NAME_FILE` takes precedence. Without a path, it names a secret of Docker.
+    fn secret(&mut self, name: &str) -> Result<Option<String>> {
+        let (value, variable) = (self.take(name), format!("{name}_FILE"));
+        let Some(file) = self.take(&variable) else { return Ok(value) };
+        let of_docker = Path::new("/run/secrets").join(&file);
+        let path = if Path::new(&file).exists() { Path::new(&file) } else { &of_docker };
+        if value.is_some() && !path.exists() {
+            return Ok(value);
+        }
+        let secret = read(path).context(variable.clone())?.trim().to_owned();
+        ensure!(!secret.is_empty(), "{variable}: {} is empty", path.display());
+        Ok(Some(secret))
+    }
+
+    pub fn translate(&mut self, disks: usize, settings: &mut Settings) -> Result<Setup> {
+        settings.set("MinIO's defaults", "s3.sigv2_headers", true);
+        settings.set("MinIO's defaults", "s3.cors_origins", "*");
+        // MinIO ignores ACLs, so its clients may send `public-read` without meaning it.
+        settings.set("MinIO's defaults", "s3.public_acls", false);
+        settings.set("MinIO's defaults", "observability.access_log", false);
+        let copied = [
+            ("MINIO_REGION", "s3.region"),
+            ("MINIO_REGION_NAME", "s3.region"),
+            ("MINIO_SITE_REGION", "s3.region"),
+            ("MINIO_SITE_NAME", "cluster.name"),
+            ("MINIO_DOMAIN", "s3.domains"),
+            ("MINIO_SERVER_URL", "s3.public_url"),
+            ("MINIO_API_CORS_ALLOW_ORIGIN", "s3.cors_origins"),
+            ("MINIO_API_REQUESTS_MAX", "gateway.requests_max"),
+        ];
+        for (variable, setting) in copied {
+            // 0 requests leave the choice to MinIO.
+            if let Some(value) = self.take(variable).filter(|value| value != "0") {
+                settings.set(variable, setting, value.trim_end_matches('/'));
+            }
+        }
+        if self.switch("MINIO_KMS_AUTO_ENCRYPTION")? == Some(true) {
+            settings.set("MINIO_KMS_AUTO_ENCRYPTION", "storage.encrypt", true);
+        }
+        ensure!(
+            self.switch("MINIO_API_ROOT_ACCESS")? != Some(false),
+            "MINIO_API_ROOT_ACCESS=off is not implemented: remove it, and give root a long random password"
+        );
+        self.parity(disks, settings)?;
+        let has_public_metrics = match self.take("MINIO_PROMETHEUS_AUTH_TYPE").as_deref() {
+            None | Some("jwt") => false,
+            Some("public") => true,
+            Some(_) => bail!("MINIO_PROMETHEUS_AUTH_TYPE must be `jwt` or `public`"),
+        };
+        let buckets = self.take("MINIO_DEFAULT_BUCKETS").unwrap_or_default();
+        let buckets = buckets.split([',', ';', ' ']).filter(|bucket| !bucket.is_empty()).map(NewBucket::parse);
+        Ok(Setup {
+            root: self.root()?,
+            buckets: buckets.collect::<Result<_>>().context("MINIO_DEFAULT_BUCKETS")?,
+            webhooks: self.webhooks(settings)?,
+            named_key: None,
+            has_public_metrics,
+            is_plain: false,
+        })
+    }
+
+    fn root(&mut self) -> Result<KeyPair> {
+        let user = self.secret("MINIO_ROOT_USER")?.or(self.secret("MINIO_ACCESS_KEY")?);
+        let password = self.secret("MINIO_ROOT_PASSWORD")?.or(self.secret("MINIO_SECRET_KEY")?);
+        let (user, password) = match (user, password) {
+            (Some(user), Some(password)) => (user, password),
+            (None, None) => (DEFAULT_CREDENTIAL.to_owned(), DEFAULT_CREDENTIAL.to_owned()),
+            _ => bail!("MINIO_ROOT_USER and MINIO_ROOT_PASSWORD belong together: set both"),
+        };
+        key_pair(user, password).map_err(|part| anyhow!(part.problem("MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD")))
+    }
+
+    /// By default, MinIO survives the loss of two disks from four on.
+    fn parity(&mut self, disks: usize, settings: &mut Settings) -> Result<()> {
+        const VARIABLE: &str = "MINIO_STORAGE_CLASS_STANDARD";
+        let parse = |class: String| class.strip_prefix("EC:").and_then(|parity| parity.parse::<usize>().ok());
+        let parity = self.take(VARIABLE).map(|class| parse(class).with_context(|| format!("{VARIABLE} must be EC:N")));
+        match parity.transpose()?.unwrap_or(if disks >= 4 { 2 } else { 0 }) {
+            0 => {}
+            parity if 2 * parity > disks => bail!("{VARIABLE}: a parity of {parity} needs {} disks", 2 * parity),
+            parity @ (1 | 2) => settings.set(VARIABLE, "storage.failures_to_tolerate", parity),
+            _ => bail!("{VARIABLE}: Onggi survives the loss of two disks at once, not more. Set EC:2 to accept that"),
+        }
+        Ok(())
+    }
+
+    fn webhooks(&mut self, settings: &mut Settings) -> Result<Vec<Webhook>> {
+        const ENABLE: &str = "MINIO_NOTIFY_WEBHOOK_ENABLE";
+        let endings: Vec<String> =
+            self.variables.keys().filter_map(|name| Some(name.strip_prefix(ENABLE)?.to_owned())).collect();
+        let mut webhooks = Vec::new();
+        for ending in endings {
+            let is_enabled = self.switch(&format!("{ENABLE}{ending}"))? == Some(true);
+            let endpoint = format!("MINIO_NOTIFY_WEBHOOK_ENDPOINT{ending}");
+            let (url, token) = (self.take(&endpoint), self.take(&format!("MINIO_NOTIFY_WEBHOOK_AUTH_TOKEN{ending}")));
+            if !is_enabled {
+                continue;
+            }
+            let name = ending.strip_prefix('_').unwrap_or("_").to_owned();
+            ensure!(is_target_name(&name), "{endpoint} must end in at most 64 letters, digits, `-` or `_`");
+            let url = url.with_context(|| format!("{ENABLE}{ending} needs {endpoint}"))?;
+            let uri = url.parse::<http::Uri>().ok().filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
+            let uri = uri.with_context(|| format!("{endpoint} must begin with http:// or https://"))?;
+            if uri.host().is_some_and(|host| ["localhost", "[::1]"].contains(&host) || host.starts_with("127.")) {
+                settings.set(&endpoint, "notifications.allowed_networks", "0.0.0.0/0,::/0");
+            }
+            // Onggi adds the scheme itself.
+            let token = token.map(|token| Secret::new(token.strip_prefix("Bearer ").unwrap_or(&token)));
+            webhooks.push(Webhook { name, url, token });
+        }
+        Ok(webhooks)
+    }
+
+    /// As in MinIO, the disks are then useless without the variable.
+    pub fn master_key(&mut self, setup: &mut Setup) -> Result<Option<Secret>> {
+        let Some(value) = self.secret("MINIO_KMS_SECRET_KEY")? else { return Ok(None) };
+        let parsed = value.split_once(':').and_then(|(name, key)| Some((name, STANDARD.decode(key).ok()?)));
+        let parsed = parsed.filter(|(name, key)| is_key_name(name) && key.len() == 32);
+        let (name, key) = parsed.context("MINIO_KMS_SECRET_KEY must be NAME:KEY, with 32 bytes in base64")?;
+        setup.named_key = Some(name.to_owned());
+        let derived = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), b"onggi master key v1");
+        Ok(Some(Secret::new(hex::encode(derived))))
+    }
+
+    /// Returns a warning for each variable that is left.
+    pub fn rest(self) -> Result<Vec<String>> {
+        let mut warnings = Vec::new();
+        for (name, value) in self.variables {
+            let protecting = PROTECTING.iter().find(|(beginning, _)| name.starts_with(beginning));
+            match protecting.filter(|_| switch(&value) != Some(false)) {
+                Some((_, advice)) => {
+                    bail!("{name} protects something, and is not implemented: remove it, and {advice}")
+                }
+                None if HARMLESS.iter().any(|beginning| name.starts_with(beginning)) => {}
+                None => warnings.push(format!("{name} has no equivalent, and is ignored")),
+            }
+        }
+        Ok(warnings)
+    }
+}
+
+fn switch(value: &str) -> Option<bool> {
+    match value.to_ascii_lowercase().as_str() {
+        "on" | "true" | "1" | "t" | "yes" | "enabled" => Some(true),
+        "off" | "false" | "0" | "f" | "no" | "disabled" => Some(false),
+        _ => None,
+    }
+}
+
+fn read(path: &Path) -> Result<String> {
+    let bytes = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    text::read(&bytes).with_context(|| path.display().to_string())
+}
+
+/// Parses a line of an environment file: `export NAME="value"`.
+fn assignment(line: &str) -> Option<(String, String)> {
+    let line = line.trim();
+    let (name, value) = line.strip_prefix("export ").unwrap_or(line).split_once('=')?;
+    let value = value.trim();
+    let unquoted = ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
+    Some((name.trim().to_owned(), unquoted.unwrap_or(value).to_owned()))
+}

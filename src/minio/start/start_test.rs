@@ -1,0 +1,92 @@
+use std::ffi::OsString;
+
+use expect_test::expect;
+use onggi_base::config::Config;
+
+use crate::Start;
+
+fn start(command: &str, variables: &[(&str, &str)]) -> Option<anyhow::Result<Start>> {
+    let arguments: Vec<OsString> = command.split(' ').map(Into::into).collect();
+    let variables = || variables.iter().map(|(name, value)| (name.to_string(), value.to_string()));
+    Start::parse(&arguments, ["onggi server", "minio server"].contains(&command), variables)
+}
+
+/// Returns the settings that differ from Onggi's defaults and the warnings, or else the refusal.
+fn check(command: &str, variables: &[(&str, &str)]) -> String {
+    let start = match start(command, variables).unwrap() {
+        Ok(start) => start,
+        Err(error) => return format!("{error:#}"),
+    };
+    let config = Config::load(&start.inputs).unwrap();
+    let changed = config.settings().into_iter().zip(Config::keys()).filter(|(key, default)| key.value != default.value);
+    changed.map(|(key, _)| format!("{} = {}\n", key.path(), key.value)).chain(start.ignored).collect()
+}
+
+const LOCAL: &str = "minio server /none --address 127.0.0.1:1";
+
+#[test]
+fn only_minios_starts_are_taken() {
+    for own in ["onggi server", "onggi server --data-dir d", "onggi admin status", "minio admin status"] {
+        assert!(start(own, &[]).is_none(), "{own}");
+    }
+    for of_minio in ["onggi server /none", "onggi minio server /none", "/bin/minio --quiet server /none --compat"] {
+        assert!(start(&format!("{of_minio} --address 127.0.0.1:1"), &[]).unwrap().is_ok(), "{of_minio}");
+    }
+    assert!(check("minio server", &[]).contains("MINIO_VOLUMES"));
+    assert!(check("minio server /none --ftp address=:21", &[]).contains("--ftp"));
+}
+
+#[test]
+fn arguments_and_variables_become_settings() {
+    let variables = [
+        ("MINIO_DOMAIN", "a.example,b.example"),
+        ("MINIO_REGION_NAME", "eu-1"),
+        ("MINIO_SERVER_URL", "https://s3.example/"),
+        ("MINIO_API_CORS_ALLOW_ORIGIN", "https://*.example"),
+        ("ONGGI_S3_REGION", "own"),
+        ("MINIO_UPDATE", "off"),
+        ("MINIO_KMS_SECRET_KEY", ""),
+        ("MINIO_SCANNER_SPEED", "slow"),
+    ];
+    let command = "minio server /none{1...4} --address 127.0.0.1:1 --console-address=127.0.0.1:2";
+    expect![[r#""#]].assert_eq(&check(command, &variables));
+}
+
+#[test]
+fn what_would_have_protected_something_stops_the_start() {
+    for (name, value) in [
+        ("MINIO_KMS_KES_ENDPOINT", "https://kes.example"),
+        ("MINIO_KMS_SECRET_KEY", "key:c2hvcnQ="),
+        ("MINIO_AUDIT_WEBHOOK_ENABLE_LOG", "on"),
+        ("MINIO_API_ROOT_ACCESS", "off"),
+        ("MINIO_STORAGE_CLASS_STANDARD", "EC:2"),
+        ("MINIO_ROOT_PASSWORD", "without-a-user"),
+        ("MINIO_ROOT_PASSWORD_FILE", "/none/password"),
+    ] {
+        assert!(start(LOCAL, &[(name, value)]).unwrap().is_err(), "{name}");
+        assert!(check(LOCAL, &[(name, value)]).contains(name), "{name}");
+    }
+}
+
+#[test]
+fn half_a_certificate_does_not_end_in_plain_http() {
+    let certs = tempfile::tempdir().unwrap();
+    std::fs::write(certs.path().join("public.crt"), "").unwrap();
+    let settings = check(&format!("{LOCAL} --certs-dir {}", certs.path().display()), &[]);
+    assert!(settings.contains("s3.tls = true") && !settings.contains("plain_http"), "{settings}");
+}
+
+#[test]
+fn minios_own_data_is_not_served_as_an_empty_store() {
+    let data = tempfile::tempdir().unwrap();
+    std::fs::create_dir(data.path().join(".minio.sys")).unwrap();
+    assert!(check(&format!("minio server {}", data.path().display()), &[]).contains("holds MinIO's data"));
+}
+
+#[test]
+fn an_environment_file_is_read_as_editors_save_it() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "\u{feff}export MINIO_REGION=\"eu-1\"\r\n# MINIO_DOMAIN=a.example\r\n").unwrap();
+    let settings = check(LOCAL, &[("MINIO_CONFIG_ENV_FILE", file.path().to_str().unwrap())]);
+    assert!(settings.contains("s3.region = eu-1\n") && !settings.contains("domains"), "{settings}");
+}

@@ -1,0 +1,73 @@
+//! The state of the whole cluster, for `mc admin info` and the metrics.
+//! Cost: every machine is asked, and every bucket is read. The result is kept for a few seconds, because metrics may be
+//! public.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use onggi_admin::message::hosts::{HostAnswer, HostQuestion};
+use onggi_admin::message::{LocalDisk, Status};
+use onggi_cluster::metadata::bucket::Counters;
+use onggi_gateway::extension::Inside;
+use onggi_services::buckets::BucketSummary;
+use onggi_services::{Principal, Result};
+use tokio::sync::Mutex;
+
+const KEPT_FOR: Duration = Duration::from_secs(2);
+
+#[derive(Default)]
+pub struct Surveys(Mutex<Option<(Instant, Arc<Survey>)>>);
+
+pub struct Survey {
+    pub here: Status,
+    pub machines: Vec<Machine>,
+    pub buckets: Vec<BucketSummary>,
+}
+
+pub struct Machine {
+    pub address: String,
+    pub disks: usize,
+    /// `None` if it does not answer.
+    pub status: Option<Status>,
+}
+
+impl Surveys {
+    pub async fn current(&self, inside: Inside<'_>) -> Result<Arc<Survey>> {
+        let mut last = self.0.lock().await;
+        if let Some((_, survey)) = last.as_ref().filter(|(made, _)| made.elapsed() < KEPT_FOR) {
+            return Ok(survey.clone());
+        }
+        let (mut machines, mut buckets) = (Vec::new(), Vec::new());
+        for report in inside.system.ask_hosts(HostQuestion::Status).await {
+            let status = if let Some(HostAnswer::Status(status)) = report.answer { Some(*status) } else { None };
+            machines.push(Machine { address: report.web_address, disks: report.nodes.len(), status });
+        }
+        for user in inside.services.identity.users().await? {
+            buckets.extend(inside.services.buckets.summaries(&Principal::new(user, String::new())).await?);
+        }
+        let survey = Arc::new(Survey { here: inside.system.status(), machines, buckets });
+        *last = Some((Instant::now(), survey.clone()));
+        Ok(survey)
+    }
+}
+
+impl Survey {
+    pub fn sum(&self, of: fn(&Counters) -> u64) -> u64 {
+        self.buckets.iter().map(|bucket| of(&bucket.counters)).sum()
+    }
+
+    pub fn statuses(&self) -> impl Iterator<Item = &Status> {
+        self.machines.iter().filter_map(|machine| machine.status.as_ref())
+    }
+
+    /// Returns how many disks are in service, and how many are not.
+    pub fn disks(&self) -> (usize, usize) {
+        let online = self.statuses().flat_map(|status| &status.drives).filter(|disk| disk.failure.is_none()).count();
+        (online, self.machines.iter().map(|machine| machine.disks).sum::<usize>().saturating_sub(online))
+    }
+}
+
+/// The bytes of objects on the disk, with those that wait to be freed.
+pub fn used_bytes(disk: &LocalDisk) -> u64 {
+    disk.chunks.live_bytes + disk.chunks.dead_bytes
+}
