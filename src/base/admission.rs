@@ -5,25 +5,30 @@
 
 mod ledger;
 mod rates;
+mod stalls;
 pub mod ticket;
 mod turns;
 
 use std::collections::HashMap;
 use std::num::NonZeroUsize;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::rate_limit::RateLimitRecord;
 use parking_lot::Mutex;
 use thiserror::Error;
+use tokio::time::Instant;
 
 use crate::admission::ledger::{Charge, Ledger, Party};
 use crate::admission::rates::Rates;
+use crate::admission::stalls::Stalls;
+use crate::admission::ticket::Ticket;
 use crate::admission::turns::Turns;
 use crate::config::gateway::GatewayConfig;
 use crate::memory::MemoryPlan;
 
+pub use stalls::SEARCH_INTERVAL;
 pub use ticket::{Arrival, RequestSlot};
 
 /// The usual maximum of one request: three chunks of 4 MiB, their parity, and what waits for its hash.
@@ -54,6 +59,7 @@ pub struct Shares {
     buffers: Arc<Ledger>,
     rates: Rates,
     turns: Turns,
+    stalls: Stalls,
     is_memory_scarce: bool,
     /// In the order of `Overload`.
     refused: [AtomicU64; 4],
@@ -76,6 +82,7 @@ impl Shares {
             buffers: Ledger::new(memory.buffer_bytes, BUFFERS_OF_REQUEST_BYTES),
             rates: Rates::default(),
             turns: Turns::new(),
+            stalls: Stalls::default(),
             is_memory_scarce: memory.is_scarce(),
             refused: Default::default(),
         })
@@ -105,10 +112,19 @@ impl Shares {
         self.refused[overload as usize].fetch_add(1, Ordering::Relaxed);
         overload
     }
+
+    /// Takes one unit for a new request, if need be from a stalled one.
+    fn take_one(&self, ledger: &Arc<Ledger>) -> Option<Charge> {
+        loop {
+            let charge = ledger.take_one(Party::Unknown);
+            if charge.is_some() || !self.stalls.take_back(ledger, Party::Unknown, 1) {
+                return charge;
+            }
+        }
+    }
 }
 
-/// The limits of one listener. Cheap to clone.
-#[derive(Clone)]
+/// The limits of one listener.
 pub struct Admission {
     shares: Arc<Shares>,
     slots: Arc<Ledger>,
@@ -118,19 +134,19 @@ pub struct Admission {
 
 impl Admission {
     /// `connections`: how many the listener accepts, which may be fewer than the configuration says.
-    pub fn new(config: &GatewayConfig, connections: NonZeroUsize, shares: Arc<Shares>) -> Self {
+    pub fn new(config: &GatewayConfig, connections: NonZeroUsize, shares: Arc<Shares>) -> Arc<Self> {
         // A listener that has less than the operator has set keeps half of it from requests that wait.
         let half = connections.div_ceil(NonZeroUsize::MIN.saturating_add(1));
         let slots_max =
             if connections < config.connections_max { config.waiting_max.min(half) } else { config.waiting_max };
         let connections = connections.get().max(CONNECTIONS_SHARED_MIN).min(config.connections_max.get());
         let waiting = Waiting { slots_max, slots_of_user_max: config.waiting_per_user_max, taken: Mutex::default() };
-        Self {
+        Arc::new(Self {
             shares,
             slots: Ledger::new(config.requests_max.get() as u64, 1),
             connections: Ledger::new(connections as u64, 1),
             waiting: Arc::new(waiting),
-        }
+        })
     }
 
     pub fn is_memory_scarce(&self) -> bool {
@@ -138,8 +154,13 @@ impl Admission {
     }
 
     /// Returns `None` if nobody could be served. The caller then responds with status 503.
-    pub fn admit(&self, connection: Arc<dyn Connection>, arrival: Arrival) -> Option<RequestSlot> {
+    pub fn admit(self: &Arc<Self>, connection: Arc<dyn Connection>, arrival: Arrival) -> Option<RequestSlot> {
         RequestSlot::new(self, connection, arrival)
+    }
+
+    /// Call it while the listener is full. Closes an idle or stalled connection of the heaviest party, if there is one.
+    pub fn take_back_connection(&self) {
+        self.shares.stalls.take_back(&self.connections, Party::Unknown, 1);
     }
 }
 
@@ -148,26 +169,56 @@ pub trait Connection: Send + Sync {
     fn wait_begins(&self);
     fn wait_ends(&self);
     fn share(&self) -> &ConnectionShare;
+    fn has_requests(&self) -> bool;
+    /// When the last byte of a request or response passed.
+    fn last_transfer(&self) -> Instant;
+    /// Closes it at once, with all its requests.
+    fn close(&self);
 }
 
 /// Charges a connection to the party of its last request, because a proxy uses one for many.
 #[derive(Debug, Default)]
-pub struct ConnectionShare(Mutex<Option<Charge>>);
+pub struct ConnectionShare(Mutex<Share>);
+
+#[derive(Debug, Default)]
+struct Share {
+    charge: Option<Charge>,
+    /// Those that have a party, also some that have ended.
+    requests: Vec<Weak<Ticket>>,
+}
 
 impl ConnectionShare {
     /// Returns `false` if no sender is known, or if the last one had too many connections.
     pub fn is_held(&self) -> bool {
-        self.0.lock().is_some()
+        self.0.lock().charge.is_some()
     }
 
-    fn move_to(&self, connections: &Arc<Ledger>, party: Party) -> bool {
-        let mut charge = self.0.lock();
-        if charge.as_ref().is_none_or(|charge| charge.party() != party) {
-            // Returned first, because it may be the last one.
-            *charge = None;
-            *charge = connections.take_one(party);
+    /// Charges the connection to the party of a request, and lets `Stalls` find both.
+    fn join(&self, ticket: &Arc<Ticket>, party: Party) -> bool {
+        let (admission, mut share) = (&ticket.admission, self.0.lock());
+        if share.requests.is_empty() {
+            admission.shares.stalls.watch(&ticket.connection);
         }
-        charge.is_some()
+        share.requests.retain(|other| other.strong_count() > 0 && other.as_ptr() != Arc::as_ptr(ticket));
+        share.requests.push(Arc::downgrade(ticket));
+        if share.charge.as_ref().is_none_or(|charge| charge.party() != party) {
+            // Returned first, because it may be the last one.
+            share.charge = None;
+            share.charge = admission.connections.take_one(party);
+        }
+        share.charge.is_some()
+    }
+
+    fn requests(&self) -> Vec<Weak<Ticket>> {
+        self.0.lock().requests.clone()
+    }
+
+    fn party_in(&self, ledger: &Arc<Ledger>) -> Option<Party> {
+        self.0.lock().charge.as_ref().filter(|charge| charge.is_in(ledger)).map(Charge::party)
+    }
+
+    fn release(&self) {
+        self.0.lock().charge = None;
     }
 }
 

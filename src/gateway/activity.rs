@@ -9,6 +9,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::task::AtomicWaker;
 use hyper::body::{Body, Frame, SizeHint};
 use onggi_base::admission::{self, ConnectionShare};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -53,6 +54,8 @@ pub struct Activity {
     /// Whether the response waits until that buffer is empty.
     awaits_flush: AtomicBool,
     share: ConnectionShare,
+    /// Whether admission has closed the connection, and the task that has to learn of it.
+    closed: (AtomicBool, AtomicWaker),
 }
 
 impl Activity {
@@ -69,6 +72,7 @@ impl Activity {
             buffered: AtomicUsize::new(0),
             awaits_flush: AtomicBool::new(false),
             share: ConnectionShare::default(),
+            closed: Default::default(),
         })
     }
 
@@ -88,6 +92,12 @@ impl Activity {
     /// Whether the connection counts towards somebody's share of the connections.
     pub fn has_share(&self) -> bool {
         self.share.is_held()
+    }
+
+    /// Ready once the connection must be closed in favour of a lighter party.
+    pub fn poll_closed(&self, cx: &Context<'_>) -> Poll<()> {
+        self.closed.1.register(cx.waker());
+        if self.closed.0.load(Ordering::Acquire) { Poll::Ready(()) } else { Poll::Pending }
     }
 
     pub fn age(&self) -> Duration {
@@ -133,9 +143,10 @@ impl Activity {
 
     /// Records bytes of HTTP/1: of a request in progress, or of the headers of the next one.
     fn received(&self) {
-        self.touch();
+        let now_ms = self.now_ms();
+        self.last_ms.store(now_ms, Ordering::Relaxed);
         if self.is_idle() {
-            let began = (NO_HEADERS, self.now_ms());
+            let began = (NO_HEADERS, now_ms);
             let _ = self.headers_ms.compare_exchange(began.0, began.1, Ordering::Relaxed, Ordering::Relaxed);
         }
     }
@@ -158,6 +169,19 @@ impl admission::Connection for Activity {
 
     fn share(&self) -> &ConnectionShare {
         &self.share
+    }
+
+    fn has_requests(&self) -> bool {
+        !self.is_idle()
+    }
+
+    fn last_transfer(&self) -> Instant {
+        self.opened + Duration::from_millis(self.last_ms.load(Ordering::Relaxed))
+    }
+
+    fn close(&self) {
+        self.closed.0.store(true, Ordering::Release);
+        self.closed.1.wake();
     }
 }
 

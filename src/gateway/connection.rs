@@ -3,7 +3,7 @@
 //! Invariant: every connection ends: by itself, by a timeout, or after a stop once its requests are answered.
 
 use std::convert::Infallible;
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::net::{IpAddr, SocketAddr};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -64,6 +64,9 @@ pub trait Service: Clone + Send + Sync + 'static {
         connection: ConnectionInfo,
         guard: RequestGuard,
     ) -> impl Future<Output = Response<Self::Body>> + Send;
+
+    /// Called again and again while the listener is full. May close a connection.
+    fn relieve(&self);
 }
 
 /// Facts about a connection that its requests inherit.
@@ -212,7 +215,7 @@ async fn serve_http<S: Service, I: AsyncRead + AsyncWrite + Send + Unpin + 'stat
     }
 }
 
-/// Runs a connection, and closes it when it was idle or stalled for too long, or is displaced.
+/// Runs a connection, and closes it when it was idle or stalled for too long, is displaced, or is taken back.
 async fn watch<C: Future<Output = Result<(), hyper::Error>>>(
     connection: C,
     graceful_shutdown: impl Fn(Pin<&mut C>),
@@ -230,6 +233,7 @@ async fn watch<C: Future<Output = Result<(), hyper::Error>>>(
     loop {
         tokio::select! {
             ended = connection.as_mut() => return ended.map_err(BoxError::from),
+            () = poll_fn(|cx| activity.poll_closed(cx)) => return Ok(()),
             () = stop.cancelled(), if !stopping => {}
             _ = check.tick() => match activity.expired(bounds, stopping) {
                 false if !stopping && may_be_displaced() && crowd.displaces(activity) => {}

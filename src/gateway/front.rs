@@ -9,7 +9,7 @@ use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, ETAG, RETRY_AFTER};
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode, Uri, Version};
 use hyper::body::{Body, Incoming};
-use onggi_base::admission::{Admission, Arrival, ticket};
+use onggi_base::admission::{Admission, Arrival, RequestSlot, ticket};
 use onggi_base::config::gateway::GatewayConfig;
 use onggi_base::observability::access::noting;
 use onggi_base::proxies::Proxies;
@@ -18,6 +18,7 @@ use tracing::Instrument;
 
 use crate::access_log::{Observers, RequestEnd, RequestId};
 use crate::activity::RequestGuard;
+use crate::awaited_body::AwaitedBody;
 use crate::connection::{BoxError, ConnectionInfo, Service};
 use crate::gathered_body::GatheredBody;
 use crate::metered_body::MeteredBody;
@@ -77,7 +78,7 @@ pub struct OperationName(pub &'static str);
 #[derive(Clone)]
 pub struct Front<A> {
     api: A,
-    admission: Admission,
+    admission: Arc<Admission>,
     proxies: Proxies,
     stall_max: Duration,
     observers: Arc<Observers>,
@@ -88,7 +89,7 @@ impl<A: Api> Front<A> {
     pub fn new(
         api: A,
         config: &GatewayConfig,
-        admission: Admission,
+        admission: Arc<Admission>,
         observers: Arc<Observers>,
         host: ThisHost,
     ) -> Self {
@@ -118,7 +119,8 @@ impl<A: Api> Service for Front<A> {
         let host = (!is_for_operators).then(|| self.host.clone());
         let request = request.map(|body| NotedBody::new(body, host.clone()));
         let request = request.map(|body| IncomingBody::new(body, self.stall_max, end.bytes_received(), line));
-        let request = request.map(|body| MeteredBody::new(GatheredBody::new(body), slot.clone(), false));
+        let request = request.map(|body| AwaitedBody::new(GatheredBody::new(body), slot.as_ref()));
+        let request = request.map(|body| MeteredBody::of_request(body, slot.clone()));
         let (mut request, unread_body) = UnreadBody::of(request);
         let mut response = if slot.is_some() || A::is_for_monitoring(&request) {
             if let Some(slot) = &slot {
@@ -133,6 +135,19 @@ impl<A: Api> Service for Front<A> {
             drop(request);
             response
         };
+        // The API blames the client for the broken body, which would keep it from trying again.
+        if response.status().is_client_error() && slot.as_ref().is_some_and(RequestSlot::was_ended) {
+            let (request, operation) =
+                (Request::new(RequestBody::default()), response.extensions_mut().remove::<OperationName>());
+            let cors = std::mem::take(response.headers_mut());
+            response = noting(end.note(), async { self.api.slow_down(&request, id, connection) }).await;
+            for (name, value) in cors.iter().filter(|(name, _)| name.as_str().starts_with("access-control-")) {
+                response.headers_mut().insert(name, value.clone());
+            }
+            if let Some(operation) = operation {
+                response.extensions_mut().insert(operation);
+            }
+        }
         let document_bytes = document_bytes(&response);
         // The error page of a website is a download like any other.
         let status = if response.headers().contains_key(ETAG) { StatusCode::OK } else { response.status() };
@@ -149,8 +164,13 @@ impl<A: Api> Service for Front<A> {
         end.answered(response.status(), response.extensions().get::<OperationName>().copied());
         let length = response.headers().get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
         let response = response.map(|body| TrackedBody::new(body, length, end));
-        let response = response.map(|body| MeteredBody::new(body, slot, document_bytes >= CHARGED_DOCUMENT_BYTES_MIN));
+        let response =
+            response.map(|body| MeteredBody::of_response(body, slot, document_bytes >= CHARGED_DOCUMENT_BYTES_MIN));
         response.map(|body| NotedBody::new(body, host))
+    }
+
+    fn relieve(&self) {
+        self.admission.take_back_connection();
     }
 }
 

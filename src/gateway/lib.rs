@@ -7,6 +7,7 @@
 
 pub mod access_log;
 mod activity;
+mod awaited_body;
 pub mod connection;
 pub mod cors;
 pub mod extension;

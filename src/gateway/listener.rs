@@ -8,6 +8,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
 
+use onggi_base::admission::SEARCH_INTERVAL;
 use onggi_base::config::gateway::GatewayConfig;
 use onggi_base::memory::MemoryPlan;
 use onggi_base::proxies::Proxies;
@@ -105,7 +106,7 @@ impl Listener {
         let permits = Arc::new(Semaphore::new(self.connections_max.get()));
         let options = Arc::new(self.options.clone());
         let mut connections = JoinSet::new();
-        while let Some((stream, peer, permit)) = self.accept(&permits, &stop).await {
+        while let Some((stream, peer, permit)) = self.accept(&permits, &service, &stop).await {
             while connections.try_join_next().is_some() {}
             let (tls, options, service, stop) = (self.tls.clone(), options.clone(), service.clone(), stop.clone());
             let listener = self.name;
@@ -133,11 +134,15 @@ impl Listener {
     async fn accept(
         &self,
         permits: &Arc<Semaphore>,
+        service: &impl Service,
         stop: &CancellationToken,
     ) -> Option<(TcpStream, SocketAddr, tokio::sync::OwnedSemaphorePermit)> {
-        let permit = tokio::select! {
-            permit = permits.clone().acquire_owned() => permit.ok()?,
-            () = stop.cancelled() => return None,
+        let permit = loop {
+            tokio::select! {
+                permit = permits.clone().acquire_owned() => break permit.ok()?,
+                () = sleep(SEARCH_INTERVAL) => service.relieve(),
+                () = stop.cancelled() => return None,
+            }
         };
         let mut has_failed = false;
         loop {

@@ -18,6 +18,7 @@ pub struct MeteredBody<B> {
     /// Whether the pieces hold the ticket, too. hyper drops a body when it has the last piece, which it may not be able
     /// to send for a long time.
     has_charged_pieces: bool,
+    is_response: bool,
     /// Taken from `inner`, and not passed on yet.
     rest: Bytes,
     /// So many bytes of `rest` are counted, and pass after the pause.
@@ -36,8 +37,20 @@ impl AsRef<[u8]> for ChargedPiece {
 }
 
 impl<B> MeteredBody<B> {
-    pub fn new(inner: B, slot: Option<RequestSlot>, has_charged_pieces: bool) -> Self {
-        Self { inner, slot, has_charged_pieces, rest: Bytes::new(), due: None }
+    pub fn of_request(inner: B, slot: Option<RequestSlot>) -> Self {
+        Self { inner, slot, has_charged_pieces: false, is_response: false, rest: Bytes::new(), due: None }
+    }
+
+    pub fn of_response(inner: B, slot: Option<RequestSlot>, has_charged_pieces: bool) -> Self {
+        let body = Self { inner, slot, has_charged_pieces, is_response: true, rest: Bytes::new(), due: None };
+        body.set_sending(true);
+        body
+    }
+
+    fn set_sending(&self, is_sending: bool) {
+        if let Some(slot) = self.slot.as_ref().filter(|_| self.is_response) {
+            slot.set_sending(is_sending);
+        }
     }
 
     /// Returns how many bytes of `rest` may pass now.
@@ -64,16 +77,21 @@ impl<B: Body<Data = Bytes> + Unpin> Body for MeteredBody<B> {
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
         let this = &mut *self;
+        this.set_sending(false);
         if this.rest.is_empty() {
             this.rest = match ready!(Pin::new(&mut this.inner).poll_frame(cx)) {
                 Some(Ok(frame)) => match frame.into_data() {
                     Ok(data) => data,
                     Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
                 },
-                ended => return Poll::Ready(ended),
+                ended => {
+                    this.set_sending(true);
+                    return Poll::Ready(ended);
+                }
             };
         }
         let count = ready!(this.poll_turn(cx));
+        this.set_sending(true);
         // An empty rest of a split could keep the whole piece in memory, and with it the permit of a reader.
         let bytes = if count == this.rest.len() { std::mem::take(&mut this.rest) } else { this.rest.split_to(count) };
         Poll::Ready(Some(Ok(Frame::data(match this.has_charged_pieces {
@@ -118,7 +136,7 @@ mod tests {
         ticket::holding(slot.clone(), ticket::admit(Sender::User(ana))).await.unwrap();
 
         let (whole, began) = ((0..100_000).map(|at: u32| at as u8).collect::<Bytes>(), Instant::now());
-        let mut body = MeteredBody::new(Full::new(whole.clone()), slot, true);
+        let mut body = MeteredBody::of_response(Full::new(whole.clone()), slot, true);
         let first = body.frame().await.unwrap().unwrap().into_data().unwrap();
         assert_eq!((first.len(), body.size_hint().exact(), body.is_end_stream()), (125, Some(99_875), false));
         assert_eq!(body.collect().await.unwrap().to_bytes(), whole.slice(125..));

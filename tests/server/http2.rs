@@ -110,6 +110,22 @@ async fn ends(stream: &mut TlsStream<TcpStream>) -> bool {
 type Flood<'a> = (&'static str, bool, &'a dyn Fn(u32) -> Vec<u8>);
 
 #[tokio::test]
+async fn streams_that_wait_for_scarce_memory_hold_up_no_other() {
+    let node = Node::start(&["--tls", "--set", "memory_bytes=512MiB"]);
+    assert_eq!(s3(&node, Method::PUT, "/bucket", b"").await.status(), StatusCode::OK);
+    let stream = TokioIo::new(open(&node, &node.s3).await);
+    let (mut requests, connection) = handshake(TokioExecutor::new(), stream).await.unwrap();
+    let _connection = tokio::spawn(connection);
+    // Six of these fit into the buffers.
+    let (url, no_rules) = (format!("{}/bucket?lifecycle=", node.s3), vec![b' '; 4 << 20]);
+    let signed: Vec<_> = (0..9).map(|_| signed(Method::PUT, &url, &no_rules, ACCESS_KEY, SECRET_KEY)).collect();
+    let sent: Vec<_> = signed.into_iter().map(|request| requests.send_request(request)).collect();
+    for response in timeout(PATIENCE, futures::future::join_all(sent)).await.unwrap() {
+        assert_eq!(response.unwrap().status(), StatusCode::BAD_REQUEST, "it is read, and not refused with 503");
+    }
+}
+
+#[tokio::test]
 async fn floods_of_frames_are_cut_off() {
     let node = Node::start(&PATIENT);
     assert_eq!(s3(&node, Method::PUT, "/bucket", b"").await.status(), StatusCode::OK);

@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::drive::client::Client;
 use crate::http::{get, s3, send, signed};
 use crate::node::{Node, error_of};
-use crate::slow_put::{begin_put, begin_put_until_asked, status_line};
+use crate::slow_put::{begin_put, begin_put_as, begin_put_until_asked, status_line};
 use crate::until::until;
 
 /// A user with an access key and the bucket `anas`.
@@ -85,6 +85,22 @@ async fn unfinished_documents_of_one_user_leave_memory_to_another() {
     assert_eq!(s3(&node, Method::PUT, "/bucket/small", b"small").await.status(), StatusCode::OK);
     drop(unfinished);
     until("all memory is returned", async || metric(&node, "onggi_buffer_bytes").await == 0).await;
+}
+
+#[tokio::test]
+async fn a_stalled_request_of_the_heaviest_user_gives_way_to_a_large_upload() {
+    let node = Node::start(&["--set", "memory_bytes=512MiB"]);
+    node.admin_ok(&["user", "create", "ana"]);
+    let ana = Ana::of(&node).await;
+    assert_eq!(s3(&node, Method::PUT, "/bucket", b"").await.status(), StatusCode::OK);
+    let document = vec![b' '; 4 << 20];
+    let mut stalled: Vec<_> = (0..6).map(|_| begin_put_until_asked(&node, "/bucket?lifecycle=", &document)).collect();
+    let _of_ana = begin_put_as(&node, "/anas?lifecycle=", &document, (&ana.access_key, &ana.secret_key));
+    until("the buffers are full", async || metric(&node, "onggi_buffer_bytes").await == 112 << 20).await;
+    assert_eq!(ana.s3(Method::PUT, "/anas/large", &document).await.status(), StatusCode::OK);
+    assert_eq!(status_line(&mut stalled[0]), "HTTP/1.1 503 Service Unavailable");
+    stalled[5].write_all(&document).unwrap();
+    assert_eq!(status_line(&mut stalled[5]), "HTTP/1.1 400 Bad Request", "the others are read to their end");
 }
 
 #[tokio::test]

@@ -3,12 +3,14 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::task::Waker;
 use std::time::Duration;
 
 use http::StatusCode;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::rate_limit::{RateLimitRecord, RateSubject};
+use tokio::time::{Instant, advance};
 
 use crate::admission::ticket::{self, Sender, holding};
 use crate::admission::{
@@ -23,20 +25,49 @@ const ARRIVAL: Arrival = Arrival { address: IpAddr::V4(Ipv4Addr::LOCALHOST), may
 const ANA: Sender = Sender::User(UserId(2));
 const BOB: Sender = Sender::User(UserId(3));
 
-#[derive(Default)]
-struct Line(AtomicUsize, ConnectionShare);
+const EVE: Sender = Sender::User(UserId(4));
+/// Longer than a client may stall.
+const LONG: Duration = Duration::from_secs(4);
+
+/// A connection on which nothing has moved since it was opened.
+struct Line {
+    waiting: AtomicUsize,
+    share: ConnectionShare,
+    opened: Instant,
+    is_idle: bool,
+    is_closed: AtomicBool,
+}
+
+impl Default for Line {
+    fn default() -> Self {
+        let (waiting, share, is_closed) = Default::default();
+        Self { waiting, share, opened: Instant::now(), is_idle: false, is_closed }
+    }
+}
 
 impl Connection for Line {
     fn wait_begins(&self) {
-        self.0.fetch_add(1, Ordering::Relaxed);
+        self.waiting.fetch_add(1, Ordering::Relaxed);
     }
 
     fn wait_ends(&self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
+        self.waiting.fetch_sub(1, Ordering::Relaxed);
     }
 
     fn share(&self) -> &ConnectionShare {
-        &self.1
+        &self.share
+    }
+
+    fn has_requests(&self) -> bool {
+        !self.is_idle
+    }
+
+    fn last_transfer(&self) -> Instant {
+        self.opened
+    }
+
+    fn close(&self) {
+        self.is_closed.store(true, Ordering::Relaxed);
     }
 }
 
@@ -45,13 +76,13 @@ fn count(count: usize) -> NonZeroUsize {
 }
 
 /// With a memory limit of 512 MiB.
-fn listener(gateway: &GatewayConfig) -> Admission {
+fn listener(gateway: &GatewayConfig) -> Arc<Admission> {
     let mut config = Config::default();
     config.node.memory_bytes = Some(ByteSize::mib(512));
     Admission::new(gateway, gateway.connections_max, Shares::new(&MemoryPlan::of_process(&config)))
 }
 
-fn admission(working: usize, waiting: usize, of_user: usize) -> Admission {
+fn admission(working: usize, waiting: usize, of_user: usize) -> Arc<Admission> {
     listener(&GatewayConfig {
         requests_max: count(working),
         waiting_max: count(waiting),
@@ -62,7 +93,7 @@ fn admission(working: usize, waiting: usize, of_user: usize) -> Admission {
 
 /// A request on a connection of its own, after these calls of its API.
 async fn request(
-    admission: &Admission,
+    admission: &Arc<Admission>,
     calls: impl Future<Output = Result<(), Overload>>,
 ) -> Result<RequestSlot, Overload> {
     let slot = admission.admit(Arc::<Line>::default(), ARRIVAL).unwrap();
@@ -70,7 +101,7 @@ async fn request(
 }
 
 /// Sends requests until one is refused.
-async fn flood<F>(admission: &Admission, calls: impl Fn() -> F) -> (Vec<RequestSlot>, Overload)
+async fn flood<F>(admission: &Arc<Admission>, calls: impl Fn() -> F) -> (Vec<RequestSlot>, Overload)
 where
     F: Future<Output = Result<(), Overload>>,
 {
@@ -87,6 +118,21 @@ async fn upload(sender: Sender, bytes: u64) -> Result<(), Overload> {
     ticket::admit(sender).await?;
     ticket::expect_upload(Some(bytes));
     ticket::buffer_upload(20 << 20).await
+}
+
+/// Like `request`, on the given connection and with a body that holds up other streams while it is not read.
+async fn stream(
+    admission: &Arc<Admission>,
+    line: &Arc<Line>,
+    calls: impl Future<Output = Result<(), Overload>>,
+) -> Result<RequestSlot, Overload> {
+    let slot = admission.admit(line.clone(), Arrival { may_wait: false, ..ARRIVAL }).unwrap();
+    holding(Some(slot.clone()), calls).await.map(|()| slot)
+}
+
+/// Returns `false` if the request was ended.
+fn awaits_body(slot: &RequestSlot) -> bool {
+    slot.reads_on(Some(Waker::noop()))
 }
 
 #[test]
@@ -110,9 +156,9 @@ fn who_waits_lets_others_work() {
     assert_eq!(wait(1).err(), Some(WaitLimitExceeded::OfUser(NonZeroUsize::new(2).unwrap())));
     let _other = wait(2).unwrap();
     assert_eq!(wait(3).err(), Some(WaitLimitExceeded::OfAll));
-    assert_eq!(line.0.load(Ordering::Relaxed), 3);
+    assert_eq!(line.waiting.load(Ordering::Relaxed), 3);
     drop(first);
-    assert_eq!(line.0.load(Ordering::Relaxed), 2);
+    assert_eq!(line.waiting.load(Ordering::Relaxed), 2);
     let _third = wait(1).unwrap();
 }
 
@@ -200,6 +246,106 @@ async fn visitors_who_are_refused_cost_the_owner_neither_requests_nor_bytes() {
         assert_eq!(request(&admission, visit()).await.err(), Some(Overload::Rate));
     }
     assert!(request(&admission, ticket::admit(ANA)).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_longest_stall_of_the_heaviest_party_gives_way_and_progress_does_not() {
+    let admission = listener(&GatewayConfig::default());
+    let (of_ana, _) = flood(&admission, || upload(ANA, 1 << 30)).await;
+    let (of_bob, _) = flood(&admission, || upload(BOB, 1 << 30)).await;
+    let _of_visitors = request(&admission, upload(Sender::VisitorOf(UserId(3)), 1 << 30)).await.unwrap();
+    assert_eq!(request(&admission, upload(EVE, 1 << 30)).await.err(), Some(Overload::Memory), "nobody stalls");
+
+    for slot in [&of_bob[0], &of_ana[0], &of_ana[2], &of_ana[1]] {
+        assert!(awaits_body(slot));
+        advance(Duration::from_millis(10)).await;
+    }
+    assert!(of_ana[0].reads_on(None));
+    assert!(request(&admission, upload(EVE, 1 << 30)).await.is_ok());
+    assert_eq!(of_ana.iter().chain(&of_bob).map(awaits_body).collect::<Vec<_>>(), [true, true, false, true, true]);
+    assert!(of_ana[2].was_ended());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_listener_closes_a_stalled_download_but_not_for_its_own_party() {
+    let (admission, line) = (admission(2, 1, 1), Arc::new(Line::default()));
+    let download = stream(&admission, &line, ticket::admit(ANA)).await.unwrap();
+    download.set_sending(true);
+    advance(LONG).await;
+    assert_eq!(request(&admission, ticket::admit(ANA)).await.err(), Some(Overload::Slots));
+    let _of_bob = request(&admission, ticket::admit(BOB)).await.unwrap();
+    assert!(!line.is_closed.load(Ordering::Relaxed));
+    assert!(request(&admission, ticket::admit(EVE)).await.is_ok());
+    assert!(line.is_closed.load(Ordering::Relaxed));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_connection_gives_way_to_a_party_without_any() {
+    let admission = listener(&GatewayConfig { connections_max: count(1), ..GatewayConfig::default() });
+    let line = Arc::new(Line { is_idle: true, ..Line::default() });
+    stream(&admission, &line, ticket::admit(ANA)).await.unwrap();
+    assert_eq!(request(&admission, ticket::admit(BOB)).await.err(), Some(Overload::Connections));
+    advance(LONG).await;
+    assert!(request(&admission, ticket::admit(BOB)).await.is_ok());
+    assert!(line.is_closed.load(Ordering::Relaxed));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_body_that_blocks_its_connection_is_refused_at_once_only_for_the_heavy_party() {
+    let (admission, line) = (listener(&GatewayConfig::default()), Arc::new(Line::default()));
+    let (mut of_ana, _) = flood(&admission, || upload(ANA, 1 << 30)).await;
+    let began = Instant::now();
+    assert_eq!(stream(&admission, &line, upload(ANA, 1 << 30)).await.err(), Some(Overload::Memory));
+    assert!(began.elapsed() < LONG, "on the paused clock");
+
+    let copy = admission.admit(line.clone(), Arrival { may_wait: false, ..ARRIVAL }).unwrap();
+    copy.body_is_read();
+    let ends = async {
+        tokio::time::sleep(LONG).await;
+        of_ana.truncate(3);
+    };
+    assert_eq!(futures::join!(holding(Some(copy.clone()), upload(ANA, 1 << 30)), ends).0, Ok(()));
+
+    let _of_bob = request(&admission, upload(BOB, 1 << 30)).await.unwrap();
+    let _of_visitors = request(&admission, upload(Sender::VisitorOf(UserId(3)), 1 << 30)).await.unwrap();
+    assert!(awaits_body(&of_ana[0]));
+    assert!(stream(&admission, &line, upload(EVE, 1 << 30)).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn listings_and_reservations_draw_from_the_buffers() {
+    let admission = listener(&GatewayConfig::default());
+    let used = || admission.shares.in_use().buffer_bytes >> 20;
+    let list = |mib: u64| async move {
+        ticket::admit(ANA).await?;
+        ticket::buffer_listing(24 << 20).await?;
+        ticket::listing_takes(mib << 20).await
+    };
+    let listings = [request(&admission, list(2)).await.unwrap(), request(&admission, list(60)).await.unwrap()];
+    assert_eq!(request(&admission, list(60)).await.err(), Some(Overload::Memory));
+    assert_eq!(used(), 62);
+    drop(listings);
+    let reserve = async {
+        let _reserved = ticket::reserve(90 << 20).await?;
+        assert_eq!(used(), 90);
+        Ok::<(), Overload>(())
+    };
+    let _slot = request(&admission, reserve).await.unwrap();
+    assert_eq!(used(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_an_acl_may_deny_counts_only_once_it_is_allowed() {
+    let (admission, owner) = (listener(&GatewayConfig::default()), UserId(2));
+    let limit = |subject| RateLimitRecord { subject, requests_per_second: Some(1), bytes_per_second: None };
+    let subjects = [RateSubject::User(owner), RateSubject::Bucket("jars".to_owned())];
+    admission.shares.set_rate_limits(subjects.map(limit).into());
+    let mut visits = Vec::new();
+    for _ in 0..3 {
+        visits.push(request(&admission, ticket::enter_bucket_later("jars", Some(owner))).await.unwrap());
+    }
+    assert_eq!(holding(visits.pop(), async { ticket::object_allows() }).await, Ok(()));
+    assert_eq!(holding(visits.pop(), async { ticket::object_allows() }).await, Err(Overload::Rate));
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! Ledger: how much of one resource each party holds, and who waits for it (docs/internals/admission.md).
 //! Invariant: no more than the capacity is ever held, and a party that holds something leaves a part free for others.
 
-use std::collections::HashMap;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,13 +10,13 @@ use std::time::Duration;
 use onggi_cluster::id::UserId;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 /// A party holds at most so many times what it leaves free: alone, seven eighths of the capacity.
 const RATIO_MAX: u64 = 7;
 
 /// Who a request is charged to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Party {
     /// The sender is not known yet. Only the capacity limits these requests.
     Unknown,
@@ -36,8 +37,8 @@ pub struct Ledger {
 #[derive(Debug, Default)]
 struct State {
     used: u64,
-    /// Contains only known parties that hold something.
-    held: HashMap<Party, u64>,
+    /// Contains only known parties that hold something. They are few, so comparing is cheaper than hashing.
+    held: BTreeMap<Party, u64>,
     /// In the order of arrival. Each is a request in progress, which bounds their number.
     waiters: Vec<Waiter>,
 }
@@ -81,6 +82,34 @@ impl Ledger {
         self.state.lock().held_by(party)
     }
 
+    /// Returns whether another party holds so much that it would have to give way.
+    pub fn is_outweighed(&self, party: Party, amount: u64) -> bool {
+        let state = self.state.lock();
+        state.held.keys().any(|holder| state.gives_way(*holder, party, amount))
+    }
+
+    /// Returns the heaviest of the holders that give way to `party`, and of equal ones that with the earliest time.
+    pub fn heaviest_of(
+        &self,
+        holders: impl Iterator<Item = (Party, Instant)>,
+        party: Party,
+        amount: u64,
+    ) -> Option<Party> {
+        let state = self.state.lock();
+        let heavier = holders.filter(|(holder, _)| state.gives_way(*holder, party, amount));
+        heavier.max_by_key(|(holder, since)| (state.held_by(*holder), Reverse(*since))).map(|(holder, _)| holder)
+    }
+
+    /// Lets the party's waiters come after all others. Otherwise they could get what is taken back from it.
+    pub fn send_to_back(&self, party: Party) {
+        self.state.lock().waiters.sort_by_key(|waiter| waiter.party == party);
+    }
+
+    /// Call it when a wait was given up, because heavier parties may have waited behind it.
+    pub fn serve(self: &Arc<Self>) {
+        self.change(|_| {});
+    }
+
     /// Takes one unit without waiting.
     pub fn take_one(self: &Arc<Self>, party: Party) -> Option<Charge> {
         let mut state = self.state.lock();
@@ -98,8 +127,7 @@ impl Ledger {
         self.change(|state| state.waiters.push(Waiter { party, amount, granted }));
         let charge = timeout(patience, charge).await.ok().and_then(Result::ok);
         if charge.is_none() {
-            // Heavier parties may have waited behind this one.
-            self.change(|_| {});
+            self.serve();
         }
         charge
     }
@@ -115,6 +143,9 @@ impl Ledger {
         let mut served = Vec::new();
         let mut state = self.state.lock();
         change(&mut state);
+        if state.waiters.is_empty() {
+            return;
+        }
         state.waiters.retain(|waiter| !waiter.granted.is_closed());
         while let Some(at) = self.next_waiter(&state) {
             let waiter = state.waiters.remove(at);
@@ -143,6 +174,15 @@ impl State {
         self.held.get(&party).copied().unwrap_or(0)
     }
 
+    /// A party that holds something wins only if it stays the lighter one, so that two do not take turns in ending each
+    /// other's requests. An unknown sender may be the holder, if there is only one.
+    fn gives_way(&self, holder: Party, party: Party, amount: u64) -> bool {
+        match self.held_by(party) {
+            0 => self.held_by(holder) > 0 && (party != Party::Unknown || self.held.len() > 1),
+            held => self.held_by(holder) > held + amount,
+        }
+    }
+
     fn add(&mut self, party: Party, amount: u64) {
         self.used += amount;
         if party != Party::Unknown && amount > 0 {
@@ -152,6 +192,9 @@ impl State {
 
     fn remove(&mut self, party: Party, amount: u64) {
         self.used -= amount;
+        if party == Party::Unknown {
+            return;
+        }
         match self.held.get_mut(&party) {
             Some(held) if *held > amount => *held -= amount,
             _ => {
@@ -164,6 +207,26 @@ impl State {
 impl Charge {
     pub fn party(&self) -> Party {
         self.party
+    }
+
+    pub fn amount(&self) -> u64 {
+        self.amount
+    }
+
+    pub fn is_in(&self, ledger: &Arc<Ledger>) -> bool {
+        Arc::ptr_eq(&self.ledger, ledger)
+    }
+
+    /// Adds another charge of the same party and ledger.
+    pub fn join(&mut self, mut other: Charge) {
+        self.amount += std::mem::take(&mut other.amount);
+    }
+
+    /// Returns what is above `amount` to the ledger.
+    pub fn shrink_to(&mut self, amount: u64) {
+        let (party, returned) = (self.party, self.amount.saturating_sub(amount));
+        self.amount -= returned;
+        self.ledger.change(|state| state.remove(party, returned));
     }
 
     /// Moves the charge to another party. Returns `false`, and changes nothing, if that party has its share.

@@ -1,9 +1,12 @@
 //! Ticket: what one request holds, and the calls by which its API says who sends it and what it will buffer
 //! (docs/internals/admission.md). The calls do nothing outside of a request, as in background work.
-//! Invariant: a request has one charge for buffers at most, and does not wait while it has one.
+//! Invariant: a request has one charge for buffers at most, and waits for no other, apart from a `Reservation`.
+
+mod waits;
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use http::StatusCode;
@@ -12,12 +15,11 @@ use onggi_cluster::metadata::rate_limit::RateSubject;
 use parking_lot::Mutex;
 use tokio::task_local;
 
-use crate::admission::ledger::{Charge, Party};
+use crate::admission::ledger::{Charge, Ledger, Party};
+use crate::admission::ticket::waits::Reader;
 use crate::admission::{Admission, Connection, Overload, WaitLimitExceeded, WaitingSlot};
 use crate::memory::REQUEST_BYTES;
 
-/// The SDKs give up after a minute.
-const BUFFERS_WAIT_MAX: Duration = Duration::from_secs(50);
 /// Buffers up to this size are part of `REQUEST_BYTES`, so small requests never wait behind uploads.
 const INCLUDED_BYTES: u64 = 128 << 10;
 /// A document is in memory as text, as a tree, and as the command that is made of it.
@@ -56,10 +58,13 @@ pub enum Sender {
 #[derive(Clone)]
 pub struct RequestSlot(Arc<Ticket>);
 
-struct Ticket {
-    admission: Admission,
-    connection: Arc<dyn Connection>,
+pub(super) struct Ticket {
+    pub admission: Arc<Admission>,
+    pub connection: Arc<dyn Connection>,
     arrival: Arrival,
+    is_body_read: AtomicBool,
+    /// Whether the connection has a piece of the response, and has not asked for the next.
+    is_sending: AtomicBool,
     state: Mutex<State>,
     /// Locked during the wait, so that parts of a request that run at once share one charge.
     buffers: tokio::sync::Mutex<Option<(Content, Charge)>>,
@@ -74,7 +79,17 @@ struct State {
     subjects: Vec<RateSubject>,
     /// So many of the first subjects are the sender's own.
     own_subjects: usize,
+    /// The request counts for them once the ACL of the object has allowed it.
+    deferred: Vec<RateSubject>,
+    is_over_rate: bool,
     upload_bytes: Option<u64>,
+    reader: Reader,
+}
+
+/// Memory that a part of a request holds for a short time.
+#[must_use]
+pub struct Reservation {
+    _charge: Option<Charge>,
 }
 
 impl State {
@@ -88,6 +103,7 @@ impl State {
 enum Content {
     Document,
     Upload,
+    Listing,
 }
 
 /// Runs the API's part of a request.
@@ -107,17 +123,14 @@ fn current() -> Option<RequestSlot> {
 /// Charges the request to its sender, who must have been verified. A second call counts nothing again.
 pub async fn admit(sender: Sender) -> Result<(), Overload> {
     let Some(RequestSlot(ticket)) = current().filter(|slot| !slot.0.arrival.is_for_operators) else { return Ok(()) };
-    let (party, subjects) = match sender {
-        Sender::User(user) => (Party::User(user), vec![RateSubject::User(user)]),
-        Sender::Key(user, key) => (Party::User(user), vec![RateSubject::User(user), RateSubject::AccessKey(key)]),
-        Sender::VisitorOf(user) => (Party::Visitors(user), vec![RateSubject::User(user)]),
+    let (party, user, key) = match sender {
+        Sender::User(user) => (Party::User(user), user, None),
+        Sender::Key(user, key) => (Party::User(user), user, Some(RateSubject::AccessKey(key))),
+        Sender::VisitorOf(user) => (Party::Visitors(user), user, None),
     };
     ticket.join(party)?;
-    ticket.count(subjects, matches!(party, Party::User(_)))?;
-    let Admission { shares, slots, connections, .. } = &ticket.admission;
-    if shares.turns.is_contended(party) && slots.held_by(party).max(connections.held_by(party)) > LIGHT_MAX {
-        shares.turns.take(party).await;
-    }
+    ticket.count([RateSubject::User(user)].into_iter().chain(key), matches!(party, Party::User(_)))?;
+    ticket.take_turn(party).await;
     Ok(())
 }
 
@@ -136,7 +149,32 @@ pub async fn admit_claimed() -> Result<(), Overload> {
 
 /// Counts the request for a bucket. Call it after authorization, so that strangers cannot use up the bucket's limit.
 pub fn enter_bucket(name: &str) -> Result<(), Overload> {
-    current().map_or(Ok(()), |slot| slot.0.count(vec![RateSubject::Bucket(name.to_owned())], false))
+    current().map_or(Ok(()), |slot| slot.0.count([RateSubject::Bucket(name.to_owned())], false))
+}
+
+/// Like `enter_bucket`, for a request that the ACL of its object may still deny: it counts from `object_allows` on.
+/// `visited`: the owner of the bucket, if the sender has no credentials.
+pub async fn enter_bucket_later(name: &str, visited: Option<UserId>) -> Result<(), Overload> {
+    let Some(RequestSlot(ticket)) = current() else { return Ok(()) };
+    if let Some(party) = visited.map(Party::Visitors) {
+        ticket.join(party)?;
+        ticket.take_turn(party).await;
+    }
+    let subjects = visited.map(RateSubject::User).into_iter().chain([RateSubject::Bucket(name.to_owned())]);
+    ticket.state.lock().deferred = subjects.collect();
+    Ok(())
+}
+
+/// Call it when the ACL of an object has allowed the request.
+pub fn object_allows() -> Result<(), Overload> {
+    let Some(RequestSlot(ticket)) = current() else { return Ok(()) };
+    let deferred = std::mem::take(&mut ticket.state.lock().deferred);
+    ticket.count(deferred, false)
+}
+
+/// Returns whether a rate limit has refused the request.
+pub fn is_over_rate() -> bool {
+    current().is_some_and(|slot| slot.is_over_rate())
 }
 
 /// Call it before a small body is read that may come from anybody. The client decides how long that takes, so the request
@@ -165,28 +203,81 @@ pub async fn buffer_upload(window: u64) -> Result<(), Overload> {
     ticket.buffer(Content::Upload, whole.min(window)).await
 }
 
+/// Call it before a listing is made that stays in memory until the response ends, with its usual size at most.
+pub async fn buffer_listing(bytes: u64) -> Result<(), Overload> {
+    let Some(RequestSlot(ticket)) = current() else { return Ok(()) };
+    ticket.buffer(Content::Listing, bytes).await
+}
+
+/// Corrects the charge of `buffer_listing`. The listing is in memory already, so more is refused rather than waited for.
+pub async fn listing_takes(bytes: u64) -> Result<(), Overload> {
+    let Some(RequestSlot(ticket)) = current() else { return Ok(()) };
+    let (shares, mut buffers) = (&ticket.admission.shares, ticket.buffers.lock().await);
+    let Some((_, mut charge)) = buffers.take() else { return Ok(()) };
+    if bytes <= charge.amount() {
+        charge.shrink_to(bytes);
+    } else {
+        let more = shares.buffers.take(charge.party(), bytes - charge.amount(), Duration::ZERO).await;
+        charge.join(more.ok_or_else(|| shares.refuse(Overload::Memory))?);
+    }
+    *buffers = (bytes > INCLUDED_BYTES).then_some((Content::Listing, charge));
+    Ok(())
+}
+
+/// Call it before work that takes so much memory and never waits for a client.
+pub async fn reserve(bytes: u64) -> Result<Reservation, Overload> {
+    let Some(RequestSlot(ticket)) = current() else { return Ok(Reservation { _charge: None }) };
+    let party = ticket.known_party()?;
+    let mut charge = Box::pin(ticket.wait_for_buffers(party, bytes)).await?;
+    charge.grow(bytes - charge.amount());
+    Ok(Reservation { _charge: Some(charge) })
+}
+
 impl Ticket {
     /// Moves the request and its connection to a party.
-    fn join(&self, party: Party) -> Result<(), Overload> {
-        let (shares, mut state) = (&self.admission.shares, self.state.lock());
+    fn join(self: &Arc<Self>, party: Party) -> Result<(), Overload> {
+        let Admission { shares, slots, connections, .. } = &*self.admission;
+        while let Err(short) = self.move_to(party) {
+            let ledger = match short {
+                Overload::Connections => connections,
+                Overload::Slots => slots,
+                Overload::Memory | Overload::Rate => &shares.open,
+            };
+            if !shares.stalls.take_back(ledger, party, 1) {
+                return Err(shares.refuse(short));
+            }
+        }
+        Ok(())
+    }
+
+    fn move_to(self: &Arc<Self>, party: Party) -> Result<(), Overload> {
+        let mut state = self.state.lock();
         if state.party == party {
             return Ok(());
         }
-        if !self.connection.share().move_to(&self.admission.connections, party) {
-            return Err(shares.refuse(Overload::Connections));
+        if !self.connection.share().join(self, party) {
+            return Err(Overload::Connections);
         }
-        if state.slot.as_mut().is_some_and(|slot| !slot.move_to(party)) {
-            return Err(shares.refuse(Overload::Slots));
+        let stays = |charge: &mut Charge| charge.party() != party && !charge.move_to(party);
+        if state.slot.as_mut().is_some_and(stays) {
+            return Err(Overload::Slots);
         }
-        if state.open.as_mut().is_some_and(|open| !open.move_to(party)) {
-            return Err(shares.refuse(Overload::Memory));
+        if state.open.as_mut().is_some_and(stays) {
+            return Err(Overload::Memory);
         }
         state.party = party;
         Ok(())
     }
 
+    async fn take_turn(&self, party: Party) {
+        let Admission { shares, slots, connections, .. } = &*self.admission;
+        if shares.turns.is_contended(party) && slots.held_by(party).max(connections.held_by(party)) > LIGHT_MAX {
+            shares.turns.take(party).await;
+        }
+    }
+
     /// Returns the party of the request, which becomes its address if it has none yet.
-    fn known_party(&self) -> Result<Party, Overload> {
+    fn known_party(self: &Arc<Self>) -> Result<Party, Overload> {
         let party = self.state.lock().party;
         if party != Party::Unknown {
             return Ok(party);
@@ -199,22 +290,28 @@ impl Ticket {
         self.join(stranger).map(|()| stranger)
     }
 
-    fn count(&self, mut subjects: Vec<RateSubject>, are_own: bool) -> Result<(), Overload> {
+    fn count(&self, subjects: impl IntoIterator<Item = RateSubject>, are_own: bool) -> Result<(), Overload> {
         let (shares, mut state) = (&self.admission.shares, self.state.lock());
-        subjects.retain(|subject| !state.subjects.contains(subject));
-        if !shares.rates.admit(&subjects) {
+        let counted = state.subjects.len();
+        for subject in subjects {
+            if !state.subjects.contains(&subject) {
+                state.subjects.push(subject);
+            }
+        }
+        if !shares.rates.admit(&state.subjects[counted..]) {
+            state.subjects.truncate(counted);
+            state.is_over_rate = true;
             // Visitors whom a bucket refuses must not use up the limit of its owner.
             shares.rates.refund(&state.take_others());
             return Err(shares.refuse(Overload::Rate));
         }
-        state.subjects.append(&mut subjects);
         if are_own {
             state.own_subjects = state.subjects.len();
         }
         Ok(())
     }
 
-    async fn buffer(&self, content: Content, bytes: u64) -> Result<(), Overload> {
+    async fn buffer(self: &Arc<Self>, content: Content, bytes: u64) -> Result<(), Overload> {
         let party = self.known_party()?;
         if bytes <= INCLUDED_BYTES {
             return Ok(());
@@ -225,19 +322,19 @@ impl Ticket {
             return Ok(());
         }
         *buffers = None;
-        let shares = &self.admission.shares;
-        let patience = if self.arrival.may_wait { BUFFERS_WAIT_MAX } else { Duration::ZERO };
-        let charge = shares.buffers.take(party, bytes, patience).await;
-        *buffers = Some((content, charge.ok_or_else(|| shares.refuse(Overload::Memory))?));
+        // Boxed, because most requests never get here.
+        *buffers = Some((content, Box::pin(self.wait_for_buffers(party, bytes)).await?));
         Ok(())
     }
 }
 
 impl RequestSlot {
-    pub(super) fn new(admission: &Admission, connection: Arc<dyn Connection>, arrival: Arrival) -> Option<Self> {
-        let refuse = |overload| admission.shares.refuse(overload);
-        let slot = admission.slots.take_one(Party::Unknown).ok_or_else(|| refuse(Overload::Slots)).ok()?;
-        let open = admission.shares.open.take_one(Party::Unknown).ok_or_else(|| refuse(Overload::Memory)).ok()?;
+    pub(super) fn new(admission: &Arc<Admission>, connection: Arc<dyn Connection>, arrival: Arrival) -> Option<Self> {
+        let shares = &admission.shares;
+        let take =
+            |ledger: &Arc<Ledger>, short: Overload| shares.take_one(ledger).ok_or_else(|| shares.refuse(short)).ok();
+        let slot = take(&admission.slots, Overload::Slots)?;
+        let open = take(&shares.open, Overload::Memory)?;
         let state = Mutex::new(State {
             party: Party::Unknown,
             slot: Some(slot),
@@ -245,10 +342,18 @@ impl RequestSlot {
             claimed: None,
             subjects: Vec::new(),
             own_subjects: 0,
+            deferred: Vec::new(),
+            is_over_rate: false,
             upload_bytes: None,
+            reader: Reader::Working,
         });
         let (admission, buffers) = (admission.clone(), tokio::sync::Mutex::new(None));
-        Some(Self(Arc::new(Ticket { admission, connection, arrival, state, buffers })))
+        let (is_body_read, is_sending) = (AtomicBool::new(false), AtomicBool::new(false));
+        Some(Self(Arc::new(Ticket { admission, connection, arrival, is_body_read, is_sending, state, buffers })))
+    }
+
+    fn is_over_rate(&self) -> bool {
+        self.0.state.lock().is_over_rate
     }
 
     fn take_claim(&self) -> Option<Sender> {
@@ -282,10 +387,16 @@ impl RequestSlot {
         if let Some(open) = state.open.as_mut().filter(|_| document_bytes >= REQUEST_BYTES) {
             open.grow(document_bytes / REQUEST_BYTES);
         }
-        // The ACL of an object is checked late, so anybody's request gets as far as being counted for a bucket.
+        if matches!(state.reader, Reader::Waiting(..)) {
+            state.reader = Reader::Working;
+        }
+        // Some requests are denied only once their body or their source is known.
         let was_allowed = matches!(status, StatusCode::NOT_FOUND | StatusCode::PRECONDITION_FAILED);
         if status.is_client_error() && !was_allowed && rates.is_in_use() {
             rates.refund(&state.take_others());
+        } else if !state.deferred.is_empty() && (status.is_success() || was_allowed) {
+            // No ACL was asked, as for a missing key. It is too late to refuse.
+            rates.admit(&state.deferred);
         }
     }
 

@@ -39,8 +39,11 @@ impl Turns {
         let mut last = self.last.lock();
         if last.0 != party {
             *last = (party, (last.0 != Party::Unknown).then(Instant::now));
+        } else {
+            // Forgotten, so that a party that is alone reads no clock.
+            last.1.take_if(|changed| changed.elapsed() >= ACTIVE_FOR);
         }
-        last.1.is_some_and(|changed| changed.elapsed() < ACTIVE_FOR)
+        last.1.is_some()
     }
 
     /// Returns after the party's earlier requests, and after the tasks that are ready now.

@@ -1,0 +1,141 @@
+//! Waits: how long a request waits for buffers, since when it waits for its client, and how it is ended then.
+//! Does not own: which request is ended (`stalls`).
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::task::Waker;
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout};
+
+use crate::admission::Overload;
+use crate::admission::ledger::{Charge, Ledger, Party};
+use crate::admission::stalls::{self, SEARCH_INTERVAL};
+use crate::admission::ticket::{RequestSlot, Ticket};
+
+/// The SDKs give up after a minute.
+const BUFFERS_WAIT_MAX: Duration = Duration::from_secs(50);
+/// For a body that may hold up other uploads of its party while it waits. Long enough for stalls to be taken back.
+const BLOCKING_WAIT_MAX: Duration = Duration::from_secs(5);
+/// Buffers often come free by themselves, so nothing is taken back before this wait.
+const TAKE_BACK_AFTER: Duration = Duration::from_secs(1);
+
+/// The reader of the request's body.
+pub(super) enum Reader {
+    Working,
+    /// Waits for the client since then.
+    Waiting(Instant, Waker),
+    /// The request was ended, and its next read fails.
+    Ended,
+    /// A read has failed for that reason.
+    Failed,
+}
+
+impl Ticket {
+    pub(super) async fn wait_for_buffers(&self, party: Party, bytes: u64) -> Result<Charge, Overload> {
+        let (shares, began) = (&self.admission.shares, Instant::now());
+        let mut taking = Box::pin(shares.buffers.take(party, bytes, BUFFERS_WAIT_MAX));
+        let mut pause = Duration::ZERO;
+        loop {
+            if let Ok(charge) = timeout(pause, &mut taking).await {
+                return charge.ok_or_else(|| shares.refuse(Overload::Memory));
+            }
+            let waited = began.elapsed();
+            if waited >= self.patience(party, bytes) {
+                drop(taking);
+                shares.buffers.serve();
+                return Err(shares.refuse(Overload::Memory));
+            }
+            let has_freed = waited >= TAKE_BACK_AFTER && shares.stalls.take_back(&shares.buffers, party, bytes);
+            pause = if has_freed { Duration::ZERO } else { SEARCH_INTERVAL };
+        }
+    }
+
+    /// An unread body that fills the window of its connection would stop the uploads that it waits for, if these are its
+    /// party's own. So only a light party waits with such a body.
+    fn patience(&self, party: Party, bytes: u64) -> Duration {
+        let buffers = &self.admission.shares.buffers;
+        if self.arrival.may_wait || self.is_body_read.load(Ordering::Relaxed) || buffers.held_by(party) == 0 {
+            BUFFERS_WAIT_MAX
+        } else if buffers.is_outweighed(party, bytes) {
+            BLOCKING_WAIT_MAX
+        } else {
+            Duration::ZERO
+        }
+    }
+
+    /// Returns the party and since when the request waits for its client, if ending it would free a part of the ledger.
+    pub fn awaits_client(&self, ledger: &Arc<Ledger>) -> Option<(Party, Instant)> {
+        let state = self.state.lock();
+        let (party, is_charged) =
+            (state.party, state.slot.iter().chain(&state.open).any(|charge| charge.is_in(ledger)));
+        let reads_since = match state.reader {
+            Reader::Waiting(since, _) => Some(since),
+            Reader::Working => None,
+            Reader::Ended | Reader::Failed => return None,
+        };
+        drop(state);
+        let has_buffers = Arc::ptr_eq(ledger, &self.admission.shares.buffers)
+            && self.buffers.try_lock().is_ok_and(|buffers| buffers.is_some());
+        let has_connection = self.connection.share().party_in(ledger) == Some(party);
+        if !is_charged && !has_buffers && !has_connection {
+            return None;
+        }
+        if reads_since.is_some() && !has_connection {
+            return reads_since.map(|since| (party, since));
+        }
+        // Only closing the connection helps, so nothing on it may move or be another party's.
+        let awaits = reads_since.is_some() || self.is_sending.load(Ordering::Relaxed);
+        (awaits && self.connection_serves_only(party)).then(|| (party, self.connection.last_transfer()))
+    }
+
+    fn connection_serves_only(&self, party: Party) -> bool {
+        let requests = self.connection.share().requests();
+        requests.iter().filter_map(Weak::upgrade).all(|request| request.state.lock().party == party)
+    }
+
+    /// Ends a request that `awaits_client`. Its charges are free at once, a moment before its memory.
+    pub fn end(&self, ledger: &Arc<Ledger>) {
+        let mut state = self.state.lock();
+        let reader = std::mem::replace(&mut state.reader, Reader::Ended);
+        (state.slot, state.open) = (None, None);
+        drop(state);
+        if let Ok(mut buffers) = self.buffers.try_lock() {
+            *buffers = None;
+        }
+        match reader {
+            Reader::Waiting(_, waker) if !Arc::ptr_eq(ledger, &self.admission.connections) => waker.wake(),
+            _ => stalls::close(&*self.connection),
+        }
+    }
+}
+
+impl RequestSlot {
+    /// Notes that the reader of the body waits for the client, or with `None` that it has got a piece. Returns `false` if
+    /// the request was ended, and the read must fail.
+    pub fn reads_on(&self, waiting: Option<&Waker>) -> bool {
+        let mut state = self.0.state.lock();
+        let reader = match (&state.reader, waiting) {
+            (Reader::Ended | Reader::Failed, _) => Reader::Failed,
+            (Reader::Waiting(since, _), Some(waker)) => Reader::Waiting(*since, waker.clone()),
+            (Reader::Working, Some(waker)) => Reader::Waiting(Instant::now(), waker.clone()),
+            (_, None) => Reader::Working,
+        };
+        state.reader = reader;
+        !matches!(state.reader, Reader::Failed)
+    }
+
+    /// Returns whether `reads_on` has made a read fail.
+    pub fn was_ended(&self) -> bool {
+        matches!(self.0.state.lock().reader, Reader::Failed)
+    }
+
+    pub fn body_is_read(&self) {
+        self.0.is_body_read.store(true, Ordering::Relaxed);
+    }
+
+    /// Notes whether the response waits for its connection, and not for the store or a rate limit.
+    pub fn set_sending(&self, is_sending: bool) {
+        self.0.is_sending.store(is_sending, Ordering::Relaxed);
+    }
+}
