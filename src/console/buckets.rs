@@ -19,7 +19,7 @@ use http::header::{CONTENT_TYPE, REFERER, USER_AGENT};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use md5::{Digest, Md5};
-use onggi_base::admission::ticket;
+use onggi_base::admission::{Overload, ticket};
 use onggi_base::percent::segment;
 use onggi_cluster::metadata::bucket::Versioning;
 use onggi_cluster::metadata::usage::DAYS;
@@ -133,7 +133,11 @@ impl PageUser {
             self.require_own(api, route.target.bucket()?).await?;
         }
         if let Target::Bucket { bucket } | Target::Object { bucket, .. } = &route.target {
-            ticket::enter_bucket(bucket.as_str()).map_err(DriveError::from)?;
+            let entered = match admission.principal.needs {
+                Some(_) => ticket::enter_bucket_later(bucket.as_str(), None).await,
+                None => ticket::enter_bucket(bucket.as_str()),
+            };
+            entered.map_err(DriveError::from)?;
         }
         Ok(admission)
     }
@@ -182,7 +186,11 @@ impl PageUser {
             .map_err(|error| DriveError::invalid(format!("the address is not valid: {error}")))?;
         request.headers_mut().extend(self.headers.clone());
         request.headers_mut().extend(sent.headers);
-        Ok(api.s3.run_for(self.principal.clone(), request, &self.info).await?)
+        match api.s3.run_for(self.principal.clone(), request, &self.info).await {
+            // S3 answers a rate limit with 503, like any other overload.
+            Err(_) if ticket::is_over_rate() => Err(DriveError::from(Overload::Rate).into()),
+            reply => Ok(reply?),
+        }
     }
 }
 

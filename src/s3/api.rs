@@ -396,6 +396,10 @@ pub(crate) async fn authorize_and_count(
 ) -> Result<Admission> {
     let is_anonymous = sender.principal.is_none();
     let admission = authorize::admit(services, sender, route, headers).await?;
+    if let (Some(_), Ok(bucket)) = (admission.principal.needs, route.target.bucket()) {
+        ticket::enter_bucket_later(bucket.as_str(), is_anonymous.then_some(admission.principal.user)).await?;
+        return Ok(admission);
+    }
     if is_anonymous {
         ticket::admit(Sender::VisitorOf(admission.principal.user)).await?;
     }

@@ -257,6 +257,9 @@ impl ObjectService {
         if is_refused {
             return Err(Error::AccessDenied);
         }
+        if principal.needs.is_some() && matches!(version.kind, VersionKind::Object(_)) {
+            ticket::object_allows()?;
+        }
         if let (Some(seen), VersionKind::Object(object)) = (&principal.tags_seen, &version.kind)
             && **seen != object.tags
         {

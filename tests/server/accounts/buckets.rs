@@ -189,6 +189,15 @@ async fn a_link_works_without_signing_in_for_seven_days_at_most() {
 }
 
 #[tokio::test]
+async fn the_rate_limit_of_a_bucket_refuses_its_settings_with_429() {
+    let node = Node::start(&[]);
+    let ana = At::new(&node, "ana", "photos", json!({})).await;
+    node.admin_ok(&["bucket", "limit", "photos", "--requests", "1"]);
+    let status = async || ana.send(Method::GET, "/settings/versioning", &[], b"").await.status;
+    crate::until::until("the bucket refuses", async || status().await == StatusCode::TOO_MANY_REQUESTS).await;
+}
+
+#[tokio::test]
 async fn what_s3_refuses_is_refused_on_the_page() {
     let node = Node::start(&[]);
     let ana = At::new(&node, "ana", "ledger", json!({ "object_lock": true })).await;
