@@ -72,6 +72,7 @@ pub struct DataOptions {
     pub chunk_bytes: u32,
     /// Smaller shards would need more operations of the disks than copies.
     pub shard_bytes_min: u64,
+    pub background_bodies_max: usize,
     pub code: Code,
     /// `None`: bodies are stored as they are.
     pub encryption: Option<Encryption>,
@@ -275,7 +276,14 @@ mod tests {
     use super::*;
 
     fn options(inline_bytes_max: u32, chunk_bytes: u32) -> DataOptions {
-        DataOptions { inline_bytes_max, chunk_bytes, shard_bytes_min: 64 << 10, code: Code::Auto, encryption: None }
+        DataOptions {
+            inline_bytes_max,
+            chunk_bytes,
+            shard_bytes_min: 64 << 10,
+            background_bodies_max: 64,
+            code: Code::Auto,
+            encryption: None,
+        }
     }
 
     #[test]

@@ -24,6 +24,12 @@ const UNSTATED_BUDGET_BYTES_MAX: u64 = 4 << 30;
 const LOG_TAIL_BYTES: u64 = 32 << 20;
 /// Below this limit, connections get small buffers.
 const SCARCE_BYTES: u64 = 1536 << 20;
+/// What a thumbnail may take, with its input, if there is enough memory.
+const THUMBNAIL_BYTES_MAX: u64 = 1152 << 20;
+/// Fewer thumbnails are made at once if each would get less than this.
+const THUMBNAIL_BYTES_MIN: u64 = 256 << 20;
+/// From this limit on, traffic between nodes and regions has its full bounds.
+const AMPLE_BYTES: u64 = 4 << 30;
 /// For a machine that does not tell its memory.
 const ASSUMED_BYTES: u64 = 4 << 30;
 
@@ -60,6 +66,43 @@ impl MemoryPlan {
     /// Returns whether to save memory where that costs speed.
     pub fn is_scarce(&self) -> bool {
         self.limit_bytes < SCARCE_BYTES
+    }
+
+    /// Returns how many thumbnails are made at once, and the memory of each. Together they get three quarters of the
+    /// size of the buffers.
+    pub fn thumbnail_jobs(&self, configured: NonZeroUsize) -> (NonZeroUsize, u64) {
+        let all = self.buffer_bytes / 4 * 3;
+        let fitting = usize::try_from(all / THUMBNAIL_BYTES_MIN).unwrap_or(usize::MAX);
+        let jobs = NonZeroUsize::new(fitting).unwrap_or(NonZeroUsize::MIN).min(configured);
+        (jobs, (all / jobs.get() as u64).min(THUMBNAIL_BYTES_MAX))
+    }
+
+    /// Lowers a bound on traffic between nodes or regions in proportion to the limit: to an eighth at 512 MiB, and no
+    /// further.
+    pub fn for_peers(&self, bound: usize) -> usize {
+        let sixty_fourths = (self.limit_bytes / (AMPLE_BYTES / 64)).clamp(8, 64);
+        (bound as u64 * sixty_fourths).div_ceil(64) as usize
+    }
+
+    /// Returns the settings that the limit lowers, each with its value in effect.
+    pub fn lowered(&self, config: &Config) -> Vec<(&'static str, u64)> {
+        let count = |count: NonZeroUsize| count.get() as u64;
+        let (gateway, storage, drive) = (&config.gateway, &config.storage, &config.drive);
+        let jobs = drive.thumbnail_jobs.map_or((0, 0), |jobs| (count(jobs), count(self.thumbnail_jobs(jobs).0)));
+        let settings = [
+            ("gateway.requests_max", count(gateway.requests_max), self.open_requests),
+            ("gateway.connections_max (S3)", count(gateway.connections_max), count(self.s3_connections)),
+            ("gateway.connections_max (web)", count(gateway.connections_max), count(self.web_connections)),
+            ("storage.block_cache_bytes", storage.block_cache_bytes.0, self.block_cache_bytes),
+            ("storage.write_buffer_bytes", storage.write_buffer_bytes.0, self.write_buffer_bytes),
+            ("drive.thumbnail_cache_bytes", drive.thumbnail_cache_bytes.0, self.thumbnail_cache_bytes),
+            ("drive.thumbnail_jobs", jobs.0, jobs.1),
+        ];
+        settings
+            .into_iter()
+            .filter(|(_, set, planned)| planned < set)
+            .map(|(name, _, planned)| (name, planned))
+            .collect()
     }
 
     fn divide(config: &Config, limit_bytes: u64, budget_max: u64) -> Self {
@@ -176,6 +219,17 @@ mod tests {
         let plan = MemoryPlan::divide(&config, 4096 * MIB, UNSTATED_BUDGET_BYTES_MAX);
         assert_eq!((plan.block_cache_bytes, plan.thumbnail_cache_bytes), (64 * MIB, 256 * MIB));
         assert!(plan.web_connections >= config.gateway.connections_max);
+    }
+
+    #[test]
+    fn thumbnails_and_peers_follow_the_limit_and_lowered_settings_are_named() {
+        let (config, two) = (Config::default(), NonZeroUsize::new(2).unwrap());
+        let [small, large] = [512 * MIB, 16_384 * MIB].map(|limit| MemoryPlan::divide(&config, limit, u64::MAX));
+        assert_eq!(small.thumbnail_jobs(two), (NonZeroUsize::MIN, 90 * MIB));
+        assert_eq!(large.thumbnail_jobs(two), (two, THUMBNAIL_BYTES_MAX));
+        assert_eq!((small.for_peers(64), large.for_peers(64)), (8, 64));
+        assert_eq!(small.lowered(&config)[0], ("gateway.requests_max", 320));
+        assert!(large.lowered(&config).is_empty());
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use onggi_base::private_file;
 use onggi_cluster::id::NodeId;
-use onggi_cluster::peer::{AddressBook, LocalNodes, Neighbours, Peers};
+use onggi_cluster::peer::{AddressBook, LocalNodes, Neighbours, PeerLimits, Peers};
 use onggi_cluster::recovery::lost_logs;
 use onggi_storage_engine::env::{Environment, spawn_blocking};
 use onggi_storage_engine::error::{ErrorKind, names_damaged_database};
@@ -57,7 +57,7 @@ pub async fn replace(options: EngineOptions, nodes: &LocalNodes) -> Result<()> {
     let lock = disk::lock(&data_dir)?;
     let (identity, entries) = (identity_of(&data_dir)?, PeerFiles::new(&data_dir).nodes()?);
     let others: Vec<NodeId> = entries.keys().copied().filter(|other| *other != identity.node).collect();
-    let mesh = peers::mesh(&identity, AddressBook::new(entries))?;
+    let mesh = peers::mesh(&identity, AddressBook::new(entries), PeerLimits::default())?;
     let mut connections = Part::new();
     connections.spawn("peer connections", |stop| mesh.clone().run(stop));
     let peers: Peers = Arc::new(Neighbours::new(mesh, nodes.clone()));

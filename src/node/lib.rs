@@ -83,7 +83,7 @@ use crate::mounts::Mounts;
 use crate::options::{Bound, SharedMemory};
 use crate::peers::PeerPort;
 use crate::roster::Roster;
-use crate::shares::{ShareMetrics, follow_rate_limits};
+use crate::shares::{ShareMetrics, follow_rate_limits, log_lowered};
 use crate::system::{HostSystem, Phase};
 use crate::welcome::Welcome;
 
@@ -198,6 +198,7 @@ impl Node {
         let plan = MemoryPlan::of_process(&config);
         let s3 = s3.admitting(plan.s3_connections).with_memory(&plan);
         let web = web.admitting(plan.web_connections).with_memory(&plan);
+        log_lowered(&config, &plan);
         let shares = Shares::new(&plan);
         let s3_socket = s3.share().context("keep the socket of the S3 listener")?;
         let peer_port = PeerPort::bind(config.cluster.peer_listen).await?;

@@ -12,6 +12,7 @@ use anyhow::{Context, Result, anyhow};
 use futures::TryFutureExt;
 use onggi_accounts::Accounts;
 use onggi_admin::AdminApi;
+use onggi_base::memory::MemoryPlan;
 use onggi_cluster::id::{HostId, NodeId};
 use onggi_cluster::membership::NodeIdentity;
 use onggi_cluster::metadata::membership::NodeState;
@@ -183,17 +184,19 @@ impl LocalNode {
             founder: identity.node == NodeId::FOUNDER,
             announcement: Some(member::announcement(&described)),
         };
+        let plan = MemoryPlan::of_process(&parts.config);
         let reports = host_reports::handler(Arc::downgrade(&parts.system));
         let addresses =
             peers::address_book(&established, &described.addresses.peer, &parts.config.cluster.new_addresses);
         let OpenPeers { network, mesh, part: peers } =
-            peers::open(&data_dir, &identity, addresses, &parts.nodes, reports)?;
+            peers::open(&data_dir, &identity, addresses, &parts.nodes, reports, &plan)?;
         let calls = network.peers.clone();
         if !established.has_cluster_key {
             master_key.doubt();
         }
         let data_key = DataKey::derive(master_key);
         let mut options = options::cluster(&parts.config, &identity, parts.this_host.clone(), data_key);
+        options.background_bodies_max = plan.for_peers(options.background_bodies_max);
         options.device = parts.config.storage.detect_devices.then(|| devices::device_of(&data_dir)).flatten();
         let member = match Cluster::open_member(options, engine, network, membership).await {
             Ok(member) => member,
@@ -221,7 +224,7 @@ impl LocalNode {
             translate,
         );
         let receiver = Arc::new(receiver);
-        let regions = RegionApi::new(known, peering.clone(), receiver.clone())?;
+        let regions = RegionApi::new(known, peering.clone(), receiver.clone(), &|bound| plan.for_peers(bound))?;
         let comparison = RegionComparison::new(cluster.metadata(), Arc::new(region_client.clone()));
         let region = options::s3(&parts.config).region;
         let logs = (region.clone(), parts.config.s3.access_log_delay);

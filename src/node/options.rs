@@ -33,7 +33,10 @@ use onggi_storage_engine::rocks::BlockCache;
 /// The disks of a process share the result, so that its limits hold for the machine.
 pub fn drive(config: &Config, plan: &MemoryPlan) -> DriveOptions {
     let drive = &config.drive;
-    let thumbnails = drive.thumbnail_jobs.map(|jobs| Thumbnails::new(jobs, plan.thumbnail_cache_bytes));
+    let thumbnails = drive.thumbnail_jobs.map(|jobs| {
+        let (jobs, job_bytes) = plan.thumbnail_jobs(jobs);
+        Thumbnails::new(jobs, plan.thumbnail_cache_bytes).within(job_bytes)
+    });
     // Thumbnails must not take the last space from uploads.
     let free_bytes_min = config.storage.reserve_bytes.0.saturating_mul(2);
     let budget = DiskBudget { bytes_max: drive.thumbnail_disk_bytes.0, free_bytes_min };

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use onggi_base::config::cluster::AddressChange;
+use onggi_base::memory::MemoryPlan;
 use onggi_cluster::ClusterNetwork;
 use onggi_cluster::id::NodeId;
 use onggi_cluster::membership::NodeIdentity;
@@ -76,7 +77,7 @@ pub fn address_book(established: &EstablishedIdentity, own_address: &str, moves:
     book
 }
 
-pub fn mesh(identity: &NodeIdentity, book: AddressBook) -> Result<Mesh> {
+pub fn mesh(identity: &NodeIdentity, book: AddressBook, limits: PeerLimits) -> Result<Mesh> {
     Ok(Mesh::new(MeshOptions {
         node: identity.node,
         cluster: identity.cluster,
@@ -84,7 +85,7 @@ pub fn mesh(identity: &NodeIdentity, book: AddressBook) -> Result<Mesh> {
         release: env!("CARGO_PKG_VERSION").to_owned(),
         credentials: identity.credentials.clone(),
         book,
-        limits: PeerLimits::default(),
+        limits,
     })?)
 }
 
@@ -95,8 +96,11 @@ pub fn open(
     addresses: AddressBook,
     nodes: &LocalNodes,
     reports: impl Handler,
+    memory: &MemoryPlan,
 ) -> Result<OpenPeers> {
-    let mesh = mesh(identity, addresses.clone())?;
+    let usual = PeerLimits::default();
+    let limits = PeerLimits { bulk_bytes_max: memory.for_peers(usual.bulk_bytes_max), ..usual };
+    let mesh = mesh(identity, addresses.clone(), limits)?;
     let mut part = Part::new();
     let (mut changes, files) = (addresses.subscribe(), PeerFiles::new(data_dir));
     // `cluster.new_addresses` has changed the book already.

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use onggi_base::admission::Shares;
+use onggi_base::config::Config;
+use onggi_base::memory::MemoryPlan;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
@@ -19,6 +21,14 @@ use crate::roster::Roster;
 const READ_INTERVAL: Duration = Duration::from_secs(1);
 /// If a disk hangs, another one serves after a while.
 const READ_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Tells the operator if the memory limit lowers settings.
+pub fn log_lowered(config: &Config, plan: &MemoryPlan) {
+    let lowered: Vec<String> = plan.lowered(config).iter().map(|(name, value)| format!("{name} to {value}")).collect();
+    if !lowered.is_empty() {
+        tracing::info!("the memory limit of {} MiB lowers {}", plan.limit_bytes >> 20, lowered.join(", "));
+    }
+}
 
 /// Reads the rate limits again and again, until `stop`.
 pub async fn follow_rate_limits(shares: Arc<Shares>, roster: Roster, stop: CancellationToken) {

@@ -24,6 +24,8 @@ const CALLS_MAX: usize = 64;
 /// Responses with data of a drive that wait for the throttle, of up to 2 MB each. Enough for the requests of three
 /// nodes.
 const READS_MAX: usize = 96;
+/// A low memory limit lowers both to this at most: the batches and pieces that one node sends at once, and a few more.
+const PERMITS_MIN: usize = 16;
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -42,9 +44,16 @@ pub struct HandshakeState {
 }
 
 impl RegionApi {
-    pub fn new(known: KnownRegions, peering: Peering, answers: Arc<dyn RegionAnswers>) -> Result<Self> {
+    /// `fit` lowers a bound to what the memory limit allows.
+    pub fn new(
+        known: KnownRegions,
+        peering: Peering,
+        answers: Arc<dyn RegionAnswers>,
+        fit: &dyn Fn(usize) -> usize,
+    ) -> Result<Self> {
         let server_name = RegionTls::server_name(known.service.cluster_id())?.to_str().into();
-        let (room, reads) = (Arc::new(Semaphore::new(CALLS_MAX)), Arc::new(Semaphore::new(READS_MAX)));
+        let permits = |most: usize| Arc::new(Semaphore::new(fit(most).max(PERMITS_MIN)));
+        let (room, reads) = (permits(CALLS_MAX), permits(READS_MAX));
         Ok(Self { known, peering, answers, room, reads, server_name })
     }
 

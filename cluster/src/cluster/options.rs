@@ -39,6 +39,9 @@ pub struct ClusterOptions {
     pub inline_bytes_max: u32,
     /// Size of every chunk of a blob except the last one.
     pub chunk_bytes: u32,
+    /// Bodies that were acknowledged and still send a slow replica its last chunks. Each holds two chunks. Beyond that,
+    /// slow replicas are left to repair immediately.
+    pub background_bodies_max: usize,
     /// Blobs are divided into shards only if these have at least this size, that of a block with one checksum. Smaller ones
     /// would need more operations of the disks than copies.
     pub shard_bytes_min: u64,
@@ -80,6 +83,7 @@ impl Default for ClusterOptions {
             group_operations_max: 300_000,
             inline_bytes_max: 32 * 1024,
             chunk_bytes: 4 * 1024 * 1024,
+            background_bodies_max: 64,
             shard_bytes_min: 64 * 1024,
             code: Code::Auto,
             tolerance: Tolerance::Auto,

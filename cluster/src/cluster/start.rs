@@ -356,6 +356,7 @@ impl Starting {
                 inline_bytes_max: options.inline_bytes_max,
                 chunk_bytes: options.chunk_bytes,
                 shard_bytes_min: options.shard_bytes_min,
+                background_bodies_max: options.background_bodies_max,
                 code: options.code,
                 encryption: options.encryption.clone().map(|options| Encryption { options, level: level.clone() }),
             },

@@ -122,6 +122,7 @@ impl DataNode {
             random: environment.random.clone(),
             repairs: queues.repairs.clone(),
             counters: counters.clone(),
+            background_bodies_max: data.background_bodies_max,
         });
         let reads = ReplicaReads::new(ReplicaReadsOptions {
             node,

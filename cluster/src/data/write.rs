@@ -280,11 +280,6 @@ fn join(mut pieces: Vec<Bytes>, bytes: usize) -> Bytes {
 // Where the bodies of this node are written.
 // Owns: which replicas an owner has at the moment, and how to reach each of them.
 
-/// Bodies that were acknowledged and still send a slow replica its last chunks. Each holds two chunks, so this limits
-/// them to 2 GiB with the largest chunks, and to 512 MiB with the usual ones. Beyond that, slow replicas are left to
-/// repair immediately.
-const BACKGROUND_BODIES_MAX: usize = 64;
-
 pub struct DestinationParts {
     pub node: NodeId,
     pub chunks: ChunkStore,
@@ -296,6 +291,7 @@ pub struct DestinationParts {
     pub random: Arc<dyn Random>,
     pub repairs: RepairQueue,
     pub counters: Arc<Counters>,
+    pub background_bodies_max: usize,
 }
 
 pub struct Destination {
@@ -327,8 +323,9 @@ impl Destination {
             random,
             repairs,
             counters,
+            background_bodies_max,
         } = parts;
-        let (background, blobs) = (Arc::new(Semaphore::new(BACKGROUND_BODIES_MAX)), AtomicU64::new(random.next_u64()));
+        let (background, blobs) = (Arc::new(Semaphore::new(background_bodies_max)), AtomicU64::new(random.next_u64()));
         Self {
             node,
             chunks,

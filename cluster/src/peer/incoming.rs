@@ -78,6 +78,9 @@ impl Incoming {
     pub async fn serve(self, server: &Arc<Server>) {
         let Self { mut reader, mut writer, caller, class, disk, counted } = self;
         let requests_max = if class == Class::Control { CONTROL_REQUESTS_MAX } else { BULK_REQUESTS_MAX };
+        let bytes_max =
+            if class == Class::Control { REQUEST_BYTES_MAX } else { server.mesh.inner.limits.bulk_bytes_max };
+        let units_max = bytes_max.div_ceil(UNIT_BYTES);
         // There is room for the answers to all requests in progress, so that no handler waits for the connection.
         let (answers, mut queue) = mpsc::channel(requests_max);
         let work = Work {
@@ -86,7 +89,8 @@ impl Incoming {
             class,
             answers,
             requests: Arc::new(Semaphore::new(requests_max)),
-            bytes: Arc::new(Semaphore::new(REQUEST_BYTES_MAX / UNIT_BYTES)),
+            bytes: Arc::new(Semaphore::new(units_max)),
+            units_max,
         };
         let (stop, farewell) = (server.stop.clone(), server.mesh.inner.limits.farewell);
         let read = async {
@@ -203,6 +207,8 @@ struct Work {
     answers: mpsc::Sender<Outgoing>,
     requests: Arc<Semaphore>,
     bytes: Arc<Semaphore>,
+    /// All permits of `bytes`.
+    units_max: usize,
 }
 
 impl Work {
@@ -227,7 +233,7 @@ impl Work {
 
     /// Waits while too many requests are in progress, and reads nothing else meanwhile.
     async fn begin(&self, call: u64, method: Method, payload: Bytes) {
-        let units = payload.len().div_ceil(UNIT_BYTES).min(REQUEST_BYTES_MAX / UNIT_BYTES);
+        let units = payload.len().div_ceil(UNIT_BYTES).min(self.units_max);
         let room = acquire(&self.bytes, u32::try_from(units).unwrap_or(u32::MAX)).await;
         let turn = acquire(&self.requests, 1).await;
         if method.class() != self.class {

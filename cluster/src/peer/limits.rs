@@ -28,6 +28,8 @@ pub struct PeerLimits {
     pub measure_interval: Duration,
     /// Maximum time for which a stopping node finishes its requests, so that their callers get answers.
     pub farewell: Duration,
+    /// Like `REQUEST_BYTES_MAX`, for a connection for large payloads. A larger request is processed alone.
+    pub bulk_bytes_max: usize,
 }
 
 impl Default for PeerLimits {
@@ -43,6 +45,7 @@ impl Default for PeerLimits {
             down_after: Duration::from_secs(1),
             measure_interval: Duration::from_secs(5),
             farewell: Duration::from_secs(1),
+            bulk_bytes_max: REQUEST_BYTES_MAX,
         }
     }
 }

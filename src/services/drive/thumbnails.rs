@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use onggi_base::admission::ticket;
 use onggi_cluster::id::{EntryId, UserId};
 use parking_lot::Mutex;
 use quick_cache::Weighter;
@@ -40,6 +41,8 @@ use crate::drive::thumbnails::on_disk::OnDisk;
 const SOURCE_BYTES_MAX: u64 = 128 << 20;
 /// Of a video only the beginning is read, and the end, where many have their index.
 const VIDEO_END_BYTES: u64 = 16 << 20;
+/// What a process is charged from the buffers, with its input. Few take more, and none more than its limit.
+const CHARGED_BYTES_MAX: u64 = 128 << 20;
 const HEIF_EDGE_MIN: u32 = 1440;
 /// Requests that wait or are at work, for the files of one owner and of all.
 const WAITING_OF_OWNER_MAX: usize = 32;
@@ -74,7 +77,12 @@ impl From<io::Error> for ThumbnailError {
 
 /// One for all disks of a process. Cheap to clone.
 #[derive(Clone)]
-pub struct Thumbnails(Arc<Shared>, Option<OnDisk>);
+pub struct Thumbnails {
+    shared: Arc<Shared>,
+    on_disk: Option<OnDisk>,
+    /// The memory of one process and its input.
+    job_bytes: u64,
+}
 
 struct Shared {
     kept: Cache<Key, Kept, BySize>,
@@ -118,75 +126,87 @@ impl Thumbnails {
     pub fn new(jobs: NonZeroUsize, kept_bytes: u64) -> Self {
         let items = usize::try_from(kept_bytes / USUAL_BYTES).unwrap_or(usize::MAX).max(1);
         let (kept, running) = (Cache::with_weighter(items, kept_bytes, BySize), Semaphore::new(jobs.get()));
-        Self(Arc::new(Shared { kept, jobs, running, owners: Mutex::default() }), None)
+        let shared = Arc::new(Shared { kept, jobs, running, owners: Mutex::default() });
+        Self { shared, on_disk: None, job_bytes: u64::MAX }
+    }
+
+    /// Limits the memory of each process and its input together. Larger files get no thumbnail.
+    pub fn within(self, job_bytes: u64) -> Self {
+        Self { job_bytes, ..self }
     }
 
     /// Keeps them across restarts, too.
     pub fn and_on_disk(self, on_disk: OnDisk) -> Self {
-        Self(self.0, Some(on_disk))
+        Self { on_disk: Some(on_disk), ..self }
     }
 
     /// Removes the thumbnails of files that are gone from the disk, until the result is dropped.
     pub fn keep_tidy(&self, drive: &DriveService) -> Option<AbortOnDropHandle<()>> {
-        self.1.clone().map(|on_disk| AbortOnDropHandle::new(tokio::spawn(on_disk.keep_tidy(drive.clone()))))
+        self.on_disk.clone().map(|on_disk| AbortOnDropHandle::new(tokio::spawn(on_disk.keep_tidy(drive.clone()))))
     }
 
     /// Requests for the same thumbnail wait for one process, which ends when the request that began it does.
     pub async fn get(&self, drive: &DriveService, wanted: Wanted<'_>) -> Result<Bytes, ThumbnailError> {
         let Wanted { owner, file, media_type, edge } = wanted;
         let source = Source::of(media_type).ok_or(ThumbnailError::Impossible("its type has none"))?;
-        if source != Source::Video && file.revision.bytes > SOURCE_BYTES_MAX {
+        let input_bytes = file.revision.bytes.min(if source == Source::Video { 2 * VIDEO_END_BYTES } else { u64::MAX });
+        if input_bytes > SOURCE_BYTES_MAX.min(self.job_bytes / 2) {
             return Err(ThumbnailError::Impossible("it is too large"));
         }
         let revision = &file.revision;
         let key = Key { owner, entry: file.entry.record.id, rev: revision.rev, md5: revision.etag.md5, source, edge };
-        if let Some(kept) = self.0.kept.get(&key) {
+        if let Some(kept) = self.shared.kept.get(&key) {
             return kept.map_err(ThumbnailError::Impossible);
         }
-        if let Some(on_disk) = &self.1
+        if let Some(on_disk) = &self.on_disk
             && let Some(picture) = on_disk.get(drive, file, source, edge).await
         {
-            self.0.kept.insert(key, Ok(picture.clone()));
+            self.shared.kept.insert(key, Ok(picture.clone()));
             return Ok(picture);
         }
         let missing = "the server lacks the program for its type (heif-thumbnailer, pdftoppm, ffmpeg)";
         let missing = ThumbnailError::Impossible(missing);
         let program = source.program().map(|name| installed(name).ok_or(missing)).transpose()?;
         let of_owner = self.queue_of(owner)?;
+        let memory = self.job_bytes - input_bytes;
         let making = async {
-            let _turn = (of_owner.acquire().await, self.0.running.acquire().await);
+            let _of_owner = of_owner.acquire().await;
+            // Before the turn, so that an owner who waits for memory holds up no other.
+            let _memory =
+                ticket::reserve(self.job_bytes.min(CHARGED_BYTES_MAX)).await.map_err(|_| ThumbnailError::Busy)?;
+            let _turn = self.shared.running.acquire().await;
             let input = copy_in_memory(drive, file, source).await?;
             if source == Source::Heif {
-                return of_heif(input, edge, program).await;
+                return of_heif(input, edge, program, memory).await;
             }
-            let made = make(input.try_clone()?, source, edge, program).await?;
+            let made = make(input.try_clone()?, source, edge, program, memory).await?;
             // The crate does not know all colour models of TIFF, such as YCbCr.
             let is_other_tiff = made.is_err() && media_type == "image/tiff";
             match Source::Video.program().filter(|_| is_other_tiff).and_then(installed) {
-                Some(program) => make(input, Source::Video, edge, Some(program)).await,
+                Some(program) => make(input, Source::Video, edge, Some(program), memory).await,
                 None => Ok(made),
             }
         };
         let making = async {
             let made = making.await?;
-            if let (Some(on_disk), Ok(picture)) = (&self.1, &made) {
+            if let (Some(on_disk), Ok(picture)) = (&self.on_disk, &made) {
                 on_disk.put(drive, file, source, edge, picture).await;
             }
             Ok::<_, ThumbnailError>(made)
         };
-        let kept = timeout(TIME_MAX, self.0.kept.get_or_insert_async(&key, making)).await;
+        let kept = timeout(TIME_MAX, self.shared.kept.get_or_insert_async(&key, making)).await;
         kept.map_err(|_| ThumbnailError::Busy)??.map_err(ThumbnailError::Impossible)
     }
 
     fn queue_of(&self, owner: UserId) -> Result<Arc<Semaphore>, ThumbnailError> {
-        let mut owners = self.0.owners.lock();
+        let mut owners = self.shared.owners.lock();
         owners.retain(|_, queue| queue.strong_count() > 0);
         let is_full = owners.values().map(Weak::strong_count).sum::<usize>() >= WAITING_MAX;
         if is_full || owners.get(&owner).is_some_and(|queue| queue.strong_count() >= WAITING_OF_OWNER_MAX) {
             return Err(ThumbnailError::Busy);
         }
         let queue = owners.get(&owner).and_then(Weak::upgrade);
-        let queue = queue.unwrap_or_else(|| Arc::new(Semaphore::new(self.0.jobs.get())));
+        let queue = queue.unwrap_or_else(|| Arc::new(Semaphore::new(self.shared.jobs.get())));
         owners.insert(owner, Arc::downgrade(&queue));
         Ok(queue)
     }
@@ -223,23 +243,30 @@ async fn copy_in_memory(drive: &DriveService, file: &StoredFile, source: Source)
 }
 
 /// The program writes a PNG, which is heavy for a photo, and drops pixels to shrink it. So that is done again.
-async fn of_heif(input: File, edge: u32, program: Option<PathBuf>) -> Result<Kept, ThumbnailError> {
-    let png = match make(input, Source::Heif, edge.max(HEIF_EDGE_MIN), program).await? {
+async fn of_heif(input: File, edge: u32, program: Option<PathBuf>, memory: u64) -> Result<Kept, ThumbnailError> {
+    let png = match make(input, Source::Heif, edge.max(HEIF_EDGE_MIN), program, memory).await? {
         Ok(png) => png,
         Err(why) => return Ok(Err(why)),
     };
     let input = file_in_memory()?;
     input.write_all_at(&png, 0)?;
-    make(input, Source::Picture, edge, None).await
+    make(input, Source::Picture, edge, None, memory).await
 }
 
-async fn make(input: File, source: Source, edge: u32, program: Option<PathBuf>) -> Result<Kept, ThumbnailError> {
+async fn make(
+    input: File,
+    source: Source,
+    edge: u32,
+    program: Option<PathBuf>,
+    memory: u64,
+) -> Result<Kept, ThumbnailError> {
     let output = file_in_memory()?;
     // This path leads to the running binary even after an upgrade has replaced it.
     let mut command = Command::new("/proc/self/exe");
     command.arg0("onggi").args([maker::COMMAND, source.name(), &edge.to_string()]).args(program);
     // The environment may have secrets.
     command.env_clear().envs(std::env::var_os("LD_LIBRARY_PATH").map(|path| ("LD_LIBRARY_PATH", path)));
+    command.env(maker::MEMORY_VARIABLE, memory.to_string());
     command.current_dir("/").stdin(input).stdout(output.try_clone()?).stderr(Stdio::null());
     let status = Process(command.spawn()?).ended().await?;
     if status.signal() == Some(Signal::KILL.as_raw()) {

@@ -7,6 +7,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use onggi_base::admission::ticket;
 use onggi_cluster::id::{EntryId, OwnerKey};
 use onggi_cluster::metadata::key::TreeSpace;
 use onggi_cluster::metadata::outcome::Refusal;
@@ -30,6 +31,10 @@ use crate::objects::found::RESOLVE_ATTEMPTS_MAX;
 const MEMBERS_MAX: u64 = 100_000;
 /// Maximum length of all paths together, because names can be long.
 const PATH_BYTES_MAX: usize = 32 << 20;
+/// Charged while the members are listed: enough for `MEMBERS_MAX` with paths of usual length.
+const LISTING_BYTES: u64 = 24 << 20;
+/// What a member takes besides its path, here and in the directory of an archive.
+const MEMBER_BYTES: u64 = 200;
 /// Records that are read at once. They include the content of small files, so not all are read at once.
 const PAGE: usize = 1000;
 /// Folders that are read concurrently. Each needs some hundred KiB in addition to the names.
@@ -139,6 +144,7 @@ impl DriveService {
     /// `TooManyEntries` if that is too much, or `TooManyArchives` if too many other folders are being read.
     pub async fn whole_folder(&self, actor: &Actor, at: At, only: Vec<TreePath>) -> Result<WholeFolder> {
         let mut place = self.places.take(actor.principal.owner_key())?;
+        ticket::buffer_listing(LISTING_BYTES).await?;
         let only = Arc::new(outermost(only));
         let found = self
             .read_within(actor, move |view, reach| {
@@ -170,6 +176,9 @@ impl DriveService {
             .await?;
         let (entry, members) = found.map_err(Error::Refused)?;
         place.widen(&self.places, members.len())?;
+        // An archive keeps each path a second time, for its directory.
+        let bytes: u64 = members.iter().map(|member| MEMBER_BYTES + 2 * member.path.len() as u64).sum();
+        ticket::listing_takes(bytes).await?;
         Ok(WholeFolder { entry, members, place })
     }
 

@@ -158,6 +158,7 @@ impl TestNodes {
                 inline_bytes_max: 1024,
                 chunk_bytes: CHUNK_BYTES,
                 shard_bytes_min: 1024,
+                background_bodies_max: 64,
                 code: crate::data::Code::Auto,
                 encryption: None,
             },

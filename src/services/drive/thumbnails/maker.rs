@@ -20,6 +20,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, nice, setrlimit};
 
 /// The first argument of the process. The source, the edge and the path of a program follow.
 pub(super) const COMMAND: &str = "make-thumbnail";
+/// The variable of the environment that lowers the limit on memory, in bytes.
+pub(super) const MEMORY_VARIABLE: &str = "THUMBNAIL_MEMORY_BYTES";
 /// The exit code if a program was not run because the kernel cannot confine it.
 pub(super) const NOT_CONFINED: u8 = 77;
 pub(super) const OUTPUT_BYTES_MAX: u64 = 20 << 20;
@@ -133,8 +135,10 @@ fn arguments(source: Source, edge: u32) -> String {
 }
 
 fn limit_resources() -> io::Result<()> {
+    let given = std::env::var(MEMORY_VARIABLE).ok().and_then(|bytes| bytes.parse::<u64>().ok());
+    let memory = given.unwrap_or(u64::MAX).min(MEMORY_BYTES_MAX);
     for (resource, soft, hard) in [
-        (Resource::Data, MEMORY_BYTES_MAX, MEMORY_BYTES_MAX),
+        (Resource::Data, memory, memory),
         // At the first limit comes a signal that tells it from a lack of memory.
         (Resource::Cpu, PROCESSOR_SECONDS_MAX, PROCESSOR_SECONDS_MAX + 1),
         (Resource::Fsize, OUTPUT_BYTES_MAX, OUTPUT_BYTES_MAX),
