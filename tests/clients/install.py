@@ -16,7 +16,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 DEBIAN_PACKAGES = ["rclone", "restic"]
-CONDA_PACKAGES = ["minio-server", "garage", "opentofu", "vault"]
+CONDA_PACKAGES = ["minio-server", "minio-client", "garage", "opentofu", "vault"]
 
 
 class InstallError(Exception):
