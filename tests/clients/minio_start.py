@@ -3,6 +3,7 @@
 import json
 import os
 import subprocess
+import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -20,6 +21,7 @@ class MinioStart:
         self.console = f"http://127.0.0.1:{self.console_port}"
         user, password = (self.variables[name] or "minioadmin" for name in ["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"])
         self.endpoint = Endpoint(f"http://127.0.0.1:{self.port}", user, password)
+        self.run = self.endpoint.runner(Path(tempfile.mkdtemp(dir=folder)))
 
     def __enter__(self) -> "MinioStart":
         program, log = self.folder / "minio", self.folder / "minio.log"
@@ -48,7 +50,7 @@ class MinioStart:
         self.server.stop()
 
     def mc(self, *arguments, status: int = 0) -> str:
-        return self.endpoint.runner(self.folder)("mc", "--config-dir", self.folder / "mc", *arguments, status=status)
+        return self.run("mc", *arguments, status=status)
 
     def answers(self, *arguments, status: int = 0) -> list[dict]:
         return [json.loads(line) for line in self.mc("--json", *arguments, status=status).splitlines()]

@@ -143,7 +143,7 @@ def test_a_service_account_has_no_more_than_its_policy_and_its_user(minio):
 
     expiry = (datetime.now(UTC) + timedelta(seconds=4)).strftime("%Y-%m-%dT%H:%M:%SZ")
     made = json.loads(admin_of(minio, "parent", "parent-password").add_service_account(expiration=expiry))["credentials"]
-    wait_until(lambda: writable(minio.keys(made["accessKey"], made["secretKey"])) == [])
+    wait_until("the key expires", lambda: writable(minio.keys(made["accessKey"], made["secretKey"])) == [])
     admin.user_remove("parent")
     assert writable(robot) == []
 
