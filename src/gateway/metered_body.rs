@@ -1,5 +1,6 @@
-//! Metered body: the body of a request or response, paced by the limits on bytes per second that the request counts for.
-//! It holds the request's ticket, so the request is charged for its memory until the body ends.
+//! Metered body: the body of a request or response, paced by the limits on bytes per second that the request counts for,
+//! and by its party's turns at the processor. It holds the request's ticket, so the request is charged for its memory until
+//! the body ends.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -8,9 +9,13 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
 use onggi_base::admission::RequestSlot;
+use tokio::task::JoinHandle;
 use tokio::time::{Sleep, sleep};
 
 use crate::gathered_body::with_held;
+
+/// What passes in one turn at the processor: some tenths of a millisecond of copying, checksums and encryption.
+const TURN_BYTES: usize = 256 << 10;
 
 pub struct MeteredBody<B> {
     inner: B,
@@ -23,6 +28,9 @@ pub struct MeteredBody<B> {
     rest: Bytes,
     /// So many bytes of `rest` are counted, and pass after the pause.
     due: Option<(usize, Pin<Box<Sleep>>)>,
+    /// Bytes that have passed since the last turn.
+    passed: usize,
+    turn: Option<JoinHandle<()>>,
 }
 
 struct ChargedPiece {
@@ -38,11 +46,12 @@ impl AsRef<[u8]> for ChargedPiece {
 
 impl<B> MeteredBody<B> {
     pub fn of_request(inner: B, slot: Option<RequestSlot>) -> Self {
-        Self { inner, slot, has_charged_pieces: false, is_response: false, rest: Bytes::new(), due: None }
+        let rest = Bytes::new();
+        Self { inner, slot, has_charged_pieces: false, is_response: false, rest, due: None, passed: 0, turn: None }
     }
 
     pub fn of_response(inner: B, slot: Option<RequestSlot>, has_charged_pieces: bool) -> Self {
-        let body = Self { inner, slot, has_charged_pieces, is_response: true, rest: Bytes::new(), due: None };
+        let body = Self { has_charged_pieces, is_response: true, ..Self::of_request(inner, slot) };
         body.set_sending(true);
         body
     }
@@ -53,8 +62,21 @@ impl<B> MeteredBody<B> {
         }
     }
 
+    /// Ready when the next piece may be worked on.
+    fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.passed >= TURN_BYTES {
+            (self.passed, self.turn) = (0, self.slot.as_ref().and_then(RequestSlot::next_turn));
+        }
+        if let Some(turn) = &mut self.turn {
+            // It fails only when the runtime stops.
+            let _ = ready!(Pin::new(turn).poll(cx));
+            self.turn = None;
+        }
+        Poll::Ready(())
+    }
+
     /// Returns how many bytes of `rest` may pass now.
-    fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<usize> {
+    fn poll_pace(&mut self, cx: &mut Context<'_>) -> Poll<usize> {
         let Some(slot) = &self.slot else { return Poll::Ready(self.rest.len()) };
         let (bytes, mut pause) = match self.due.take() {
             Some(due) => due,
@@ -79,6 +101,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for MeteredBody<B> {
         let this = &mut *self;
         this.set_sending(false);
         if this.rest.is_empty() {
+            ready!(this.poll_turn(cx));
             this.rest = match ready!(Pin::new(&mut this.inner).poll_frame(cx)) {
                 Some(Ok(frame)) => match frame.into_data() {
                     Ok(data) => data,
@@ -90,7 +113,8 @@ impl<B: Body<Data = Bytes> + Unpin> Body for MeteredBody<B> {
                 }
             };
         }
-        let count = ready!(this.poll_turn(cx));
+        let count = ready!(this.poll_pace(cx));
+        this.passed += count;
         this.set_sending(true);
         // An empty rest of a split could keep the whole piece in memory, and with it the permit of a reader.
         let bytes = if count == this.rest.len() { std::mem::take(&mut this.rest) } else { this.rest.split_to(count) };
@@ -111,7 +135,8 @@ impl<B: Body<Data = Bytes> + Unpin> Body for MeteredBody<B> {
 
 #[cfg(test)]
 mod tests {
-    use http_body_util::{BodyExt, Full};
+    use futures::{FutureExt, stream};
+    use http_body_util::{BodyExt, Full, StreamBody};
     use onggi_base::admission::ticket::{self, Sender};
     use onggi_base::admission::{Admission, Arrival, Shares};
     use onggi_base::config::Config;
@@ -122,6 +147,32 @@ mod tests {
 
     use super::*;
     use crate::activity::Activity;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_long_bodies_of_a_busy_party_wait_for_turns_and_only_beside_another_party() {
+        let config = Config::default();
+        let shares = Shares::new(&MemoryPlan::of_process(&config));
+        let admission = Admission::new(&config.gateway, config.gateway.connections_max, shares);
+        let arrival = Arrival { address: [127, 0, 0, 1].into(), may_wait: true, is_for_operators: false };
+        let body_of = async |user: u64| {
+            let slot = admission.admit(Activity::new(), arrival);
+            ticket::holding(slot.clone(), ticket::admit(Sender::User(UserId(user)))).await.unwrap();
+            let piece = || Ok::<_, std::convert::Infallible>(Frame::data(Bytes::from(vec![0; TURN_BYTES])));
+            MeteredBody::of_request(StreamBody::new(stream::repeat_with(piece)), slot)
+        };
+        fn pieces_at_once(body: &mut (impl Body + Unpin)) -> usize {
+            (0..3).take_while(|_| body.frame().now_or_never().is_some()).count()
+        }
+        let mut busy = Vec::new();
+        for _ in 0..200 {
+            busy.push(body_of(2).await);
+        }
+        assert_eq!(pieces_at_once(&mut busy[0]), 3);
+        let mut light = body_of(3).await;
+        assert!(busy[1..].iter_mut().all(|body| pieces_at_once(body) == 1));
+        assert_eq!(pieces_at_once(&mut light), 3);
+        assert!(busy[199].frame().await.is_some(), "bodies that are not polled again keep no turn");
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_body_over_the_limit_is_slow_and_whole() {

@@ -13,6 +13,7 @@ use http::StatusCode;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::rate_limit::RateSubject;
 use parking_lot::Mutex;
+use tokio::task::JoinHandle;
 use tokio::task_local;
 
 use crate::admission::ledger::{Charge, Ledger, Party};
@@ -270,10 +271,14 @@ impl Ticket {
     }
 
     async fn take_turn(&self, party: Party) {
-        let Admission { shares, slots, connections, .. } = &*self.admission;
-        if shares.turns.is_contended(party) && slots.held_by(party).max(connections.held_by(party)) > LIGHT_MAX {
-            shares.turns.take(party).await;
+        if self.needs_turn(party) {
+            self.admission.shares.turns.take(party).await;
         }
+    }
+
+    fn needs_turn(&self, party: Party) -> bool {
+        let Admission { shares, connections, .. } = &*self.admission;
+        shares.turns.is_contended(party) && shares.open.held_by(party).max(connections.held_by(party)) > LIGHT_MAX
     }
 
     /// Returns the party of the request, which becomes its address if it has none yet.
@@ -398,6 +403,21 @@ impl RequestSlot {
             // No ACL was asked, as for a missing key. It is too late to refuse.
             rates.admit(&state.deferred);
         }
+    }
+
+    /// Returns the turn that a long body must wait for before it goes on, if its party is busy and not alone. It is a task
+    /// of its own, because a body that is not polled again would keep the turn from the party's other requests.
+    pub fn next_turn(&self) -> Option<JoinHandle<()>> {
+        let shares = &self.0.admission.shares;
+        if !shares.turns.was_contended() {
+            return None;
+        }
+        let party = self.0.state.lock().party;
+        if party == Party::Unknown || !self.0.needs_turn(party) {
+            return None;
+        }
+        let shares = shares.clone();
+        Some(tokio::spawn(async move { shares.turns.take(party).await }))
     }
 
     /// Counts the first of so many bytes of a body. Returns how many that are, and how long they must wait.

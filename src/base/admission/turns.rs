@@ -1,11 +1,12 @@
 //! Turns: shares the processor between parties. The scheduler is fair to tasks, so a party with a thousand requests would
 //! get a thousand times the time of a party with one.
-//! Owns: that a busy party starts only a few requests in each round of the scheduler, while others are active. Its other
-//! requests wait here and not in the scheduler's queue. On a processor with time to spare, a round takes microseconds.
+//! Owns: that a busy party starts only a few requests, or pieces of bodies, in each round of the scheduler while others
+//! are active. The rest wait here and not in the scheduler's queue. With time to spare, a round takes microseconds.
 //! Invariant: a turn is held for one round only, and never while a request waits for anything else.
 
 use std::hash::{BuildHasher, RandomState};
 use std::num::NonZeroUsize;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -23,6 +24,8 @@ const TURNS_PER_CORE: usize = 2;
 pub(super) struct Turns {
     /// The party of the last request, and when the last request of another party was followed by it.
     last: Mutex<(Party, Option<Instant>)>,
+    /// The last result of `is_contended`.
+    was_contended: AtomicBool,
     queues: [Semaphore; QUEUES],
     hasher: RandomState,
 }
@@ -31,10 +34,16 @@ impl Turns {
     pub fn new() -> Self {
         let turns = TURNS_PER_CORE * std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
         let queues = std::array::from_fn(|_| Semaphore::new(turns));
-        Self { last: Mutex::new((Party::Unknown, None)), queues, hasher: RandomState::new() }
+        let (last, was_contended) = (Mutex::new((Party::Unknown, None)), AtomicBool::new(false));
+        Self { last, was_contended, queues, hasher: RandomState::new() }
     }
 
-    /// Notes a request, and returns whether another party is active.
+    /// Takes no lock, so that the bodies of a party that is alone pay nothing.
+    pub fn was_contended(&self) -> bool {
+        self.was_contended.load(Ordering::Relaxed)
+    }
+
+    /// Notes a request or a piece of its body, and returns whether another party is active.
     pub fn is_contended(&self, party: Party) -> bool {
         let mut last = self.last.lock();
         if last.0 != party {
@@ -43,7 +52,11 @@ impl Turns {
             // Forgotten, so that a party that is alone reads no clock.
             last.1.take_if(|changed| changed.elapsed() >= ACTIVE_FOR);
         }
-        last.1.is_some()
+        let is_contended = last.1.is_some();
+        if is_contended != self.was_contended() {
+            self.was_contended.store(is_contended, Ordering::Relaxed);
+        }
+        is_contended
     }
 
     /// Returns after the party's earlier requests, and after the tasks that are ready now.
@@ -56,7 +69,7 @@ impl Turns {
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
-    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::sync::atomic::AtomicUsize;
 
     use onggi_cluster::id::UserId;
 
@@ -70,7 +83,8 @@ mod tests {
         let turns = Turns::new();
         assert_eq!([ANA, ANA, BOB, ANA, ANA].map(|party| turns.is_contended(party)), [false, false, true, true, true]);
         tokio::time::advance(ACTIVE_FOR).await;
-        assert!(!turns.is_contended(ANA));
+        assert!(turns.was_contended());
+        assert!(!turns.is_contended(ANA) && !turns.was_contended());
     }
 
     #[tokio::test]
