@@ -280,6 +280,31 @@ async fn a_full_listener_closes_a_stalled_download_but_not_for_its_own_party() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_crowd_of_a_busy_party_does_not_end_the_paused_download_of_a_light_one() {
+    let (admission, line) = (admission(16, 1, 1), Arc::new(Line::default()));
+    let paused = stream(&admission, &line, ticket::admit(BOB)).await.unwrap();
+    paused.set_sending(true);
+    let _of_ana = flood(&admission, || ticket::admit(ANA)).await;
+    advance(LONG).await;
+    let _unknown: Vec<_> = std::iter::from_fn(|| admission.admit(Arc::<Line>::default(), ARRIVAL)).collect();
+    assert!(!line.is_closed.load(Ordering::Relaxed));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_is_not_closed_while_the_node_works_on_one_of_its_streams() {
+    let admission = listener(&GatewayConfig { connections_max: count(1), ..GatewayConfig::default() });
+    let line = Arc::new(Line::default());
+    let paused = stream(&admission, &line, ticket::admit(ANA)).await.unwrap();
+    paused.set_sending(true);
+    let working = stream(&admission, &line, ticket::admit(ANA)).await.unwrap();
+    advance(LONG).await;
+    assert_eq!(request(&admission, ticket::admit(BOB)).await.err(), Some(Overload::Connections));
+    drop(working);
+    advance(LONG).await;
+    assert!(request(&admission, ticket::admit(BOB)).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_idle_connection_gives_way_to_a_party_without_any() {
     let admission = listener(&GatewayConfig { connections_max: count(1), ..GatewayConfig::default() });
     let line = Arc::new(Line { is_idle: true, ..Line::default() });

@@ -14,6 +14,8 @@ use tokio::time::{Instant, timeout};
 
 /// A party holds at most so many times what it leaves free: alone, seven eighths of the capacity.
 const RATIO_MAX: u64 = 7;
+/// With more requests or connections than this, a party takes turns, and its stalls end for anybody.
+pub const LIGHT_MAX: u64 = 8;
 
 /// Who a request is charged to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -175,11 +177,15 @@ impl State {
     }
 
     /// A party that holds something wins only if it stays the lighter one, so that two do not take turns in ending each
-    /// other's requests. An unknown sender may be the holder, if there is only one.
+    /// other's requests. An unknown sender may be the heaviest party, so nothing is taken for it from the only
+    /// holder, or from a light one with less than the average.
     fn gives_way(&self, holder: Party, party: Party, amount: u64) -> bool {
+        let (of_holder, parties) = (self.held_by(holder), self.held.len() as u64);
         match self.held_by(party) {
-            0 => self.held_by(holder) > 0 && (party != Party::Unknown || self.held.len() > 1),
-            held => self.held_by(holder) > held + amount,
+            _ if of_holder == 0 => false,
+            _ if party == Party::Unknown => parties > 1 && (of_holder > LIGHT_MAX || of_holder >= self.used / parties),
+            0 => true,
+            held => of_holder > held + amount,
         }
     }
 

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::task_local;
 
-use crate::admission::ledger::{Charge, Ledger, Party};
+use crate::admission::ledger::{Charge, LIGHT_MAX, Ledger, Party};
 use crate::admission::ticket::waits::Reader;
 use crate::admission::{Admission, Connection, Overload, WaitLimitExceeded, WaitingSlot};
 use crate::memory::REQUEST_BYTES;
@@ -27,8 +27,6 @@ const INCLUDED_BYTES: u64 = 128 << 10;
 const DOCUMENT_FACTOR: u64 = 4;
 /// An upload is in memory with its parity, or with its encrypted form.
 const UPLOAD_FACTOR: u64 = 2;
-/// With more requests or connections than this, a party takes turns.
-const LIGHT_MAX: u64 = 8;
 
 task_local! {
     static CURRENT: Option<RequestSlot>;

@@ -84,14 +84,20 @@ impl Ticket {
         if reads_since.is_some() && !has_connection {
             return reads_since.map(|since| (party, since));
         }
-        // Only closing the connection helps, so nothing on it may move or be another party's.
+        // Only closing the connection helps, so nothing on it may move, be worked on, or be another party's.
         let awaits = reads_since.is_some() || self.is_sending.load(Ordering::Relaxed);
-        (awaits && self.connection_serves_only(party)).then(|| (party, self.connection.last_transfer()))
+        (awaits && self.connection_awaits_only(party)).then(|| (party, self.connection.last_transfer()))
     }
 
-    fn connection_serves_only(&self, party: Party) -> bool {
+    fn connection_awaits_only(&self, party: Party) -> bool {
         let requests = self.connection.share().requests();
-        requests.iter().filter_map(Weak::upgrade).all(|request| request.state.lock().party == party)
+        requests.iter().filter_map(Weak::upgrade).all(|request| {
+            let state = request.state.lock();
+            let is_worked_on = state.slot.is_some()
+                && matches!(state.reader, Reader::Working)
+                && !request.is_sending.load(Ordering::Relaxed);
+            state.party == party && !is_worked_on
+        })
     }
 
     /// Ends a request that `awaits_client`. Its charges are free at once, a moment before its memory.
