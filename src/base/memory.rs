@@ -26,8 +26,8 @@ const LOG_TAIL_BYTES: u64 = 32 << 20;
 const SCARCE_BYTES: u64 = 1536 << 20;
 /// What a thumbnail may take, with its input, if there is enough memory.
 const THUMBNAIL_BYTES_MAX: u64 = 1152 << 20;
-/// Fewer thumbnails are made at once if each would get less than this.
-const THUMBNAIL_BYTES_MIN: u64 = 256 << 20;
+/// Fewer thumbnails are made at once if each would get less than this, because a slow thumbnail is better than none.
+const THUMBNAIL_BYTES_MIN: u64 = 512 << 20;
 /// From this limit on, traffic between nodes and regions has its full bounds.
 const AMPLE_BYTES: u64 = 4 << 30;
 /// For a machine that does not tell its memory.
@@ -227,6 +227,7 @@ mod tests {
         let [small, large] = [512 * MIB, 16_384 * MIB].map(|limit| MemoryPlan::divide(&config, limit, u64::MAX));
         assert_eq!(small.thumbnail_jobs(two), (NonZeroUsize::MIN, 90 * MIB));
         assert_eq!(large.thumbnail_jobs(two), (two, THUMBNAIL_BYTES_MAX));
+        assert!(MemoryPlan::divide(&config, 2048 * MIB, u64::MAX).thumbnail_jobs(two).1 >= 512 * MIB);
         assert_eq!((small.for_peers(64), large.for_peers(64)), (8, 64));
         assert_eq!(small.lowered(&config)[0], ("gateway.requests_max", 320));
         assert!(large.lowered(&config).is_empty());
