@@ -78,6 +78,7 @@ impl From<Error> for S3Error {
             | Error::BucketNotDeletable { .. }
             | Error::BucketInTheWay(_)
             | Error::NoHeir
+            | Error::InexactUserName(_)
             | Error::Busy(_)
             | Error::Overload(_)
             | Error::Secret(_)

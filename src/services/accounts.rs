@@ -102,7 +102,7 @@ impl AccountService {
             let is_roots = |key: &AccessKeyRecord| key.user == UserId::ROOT && key.description == identity::ROOT_KEY;
             let root = account::query::access_key(view, name.trim())?.filter(is_roots);
             let root = root.map(|key| account::query::user(view, key.user)).transpose()?.flatten();
-            let Some(user) = user_name::find_among_all(view, &name)?.or(root) else { return Ok(None) };
+            let Some(user) = user_name::find(view, &name)?.or(root) else { return Ok(None) };
             let password = account::query::password(view, user.id)?;
             Ok(Some(Account { user, password }))
         });

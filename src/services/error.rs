@@ -110,6 +110,8 @@ pub enum Error {
     BucketInTheWay(String),
     #[error("files can only be handed over to another user who is enabled")]
     NoHeir,
+    #[error("no user has exactly this name: if you mean `{0}`, type it that way to delete the user or hand over files")]
+    InexactUserName(String),
     #[error("{0}")]
     Busy(&'static str),
     #[error(transparent)]
@@ -152,7 +154,7 @@ impl Error {
             Self::Refused(refusal) | Self::BucketNotDeletable { refusal, .. } => kind_of_refusal(refusal),
             Self::CustomerKey(CustomerKeyFault::Wrong | CustomerKeyFault::Blocked) => ErrorKind::Denied,
             Self::AccessDenied | Self::UnknownAccessKey | Self::Disabled | Self::SessionExpired => ErrorKind::Denied,
-            Self::DeleteMarker { .. } => ErrorKind::NotFound,
+            Self::DeleteMarker { .. } | Self::InexactUserName(_) => ErrorKind::NotFound,
             Self::InvalidBucketName(_)
             | Self::KeyEmpty
             | Self::KeyTooLong

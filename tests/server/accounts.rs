@@ -69,6 +69,14 @@ async fn a_user_name_is_the_same_in_any_case() {
     let shared = post("/members/set", json!({ "path": "/Team", "user": "ben", "role": "viewer" })).await;
     assert_eq!(shared.text_of("user"), "Ben");
     assert!(!node.admin(&["user", "create", "ANA"]).status.success());
+    for command in [
+        &["user", "delete", "ben"][..],
+        &["user", "delete", "ben", "--give-files-to", "ana"],
+        &["user", "delete", "ana", "--give-files-to", "ben"],
+    ] {
+        let refused = crate::node::error_of(&node.admin(command));
+        assert!(refused.contains("if you mean `Ben`"), "{refused}");
+    }
 }
 
 #[tokio::test]

@@ -4,7 +4,6 @@ use axum::extract::{Path, Query, State};
 use axum::{Extension, Json};
 use bytes::Bytes;
 use http::StatusCode;
-use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::names::check_user_name;
 use serde::Deserialize;
 
@@ -65,9 +64,9 @@ pub async fn delete_user(
     Path(name): Path<String>,
     Query(Deletion { with_files }): Query<Deletion>,
 ) -> Result<StatusCode> {
-    let user = api.services.identity.user_by_name(&name).await?.id;
+    let user = api.services.identity.user_by_exact_name(&name).await?.id;
     if with_files {
-        check_other(&principal, user)?;
+        check_other(&principal, &name)?;
     }
     api.services.identity.delete_user(user, with_files).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -81,11 +80,7 @@ pub async fn hand_over(
     body: Bytes,
 ) -> Result<Json<Handover>> {
     let HandOver { to } = wire::parse(&body)?;
-    // A handover that has ended has deleted its user.
-    match api.services.identity.user_by_name(&name).await {
-        Err(onggi_services::Error::Refused(_)) => {}
-        user => check_other(&principal, user?.id)?,
-    }
+    check_other(&principal, &name)?;
     let now = api.services.handovers.hand_over(&name, &to).await?;
     let (done, problem) = match now.end {
         None => (false, None),
@@ -97,8 +92,8 @@ pub async fn hand_over(
 }
 
 /// Prevents admins from deleting the account that they are signed in with.
-fn check_other(principal: &Principal, user: UserId) -> Result<()> {
-    match principal.user == user {
+fn check_other(principal: &Principal, name: &str) -> Result<()> {
+    match principal.name == name {
         true => Err(AdminError::conflict("you are signed in as this user: another admin can delete it with its files")),
         false => Ok(()),
     }

@@ -95,8 +95,8 @@ impl HandoverService {
 
     /// Begins or continues a handover, and returns its progress after a few seconds at most.
     pub async fn hand_over(&self, name: &str, to: &str) -> Result<Handover> {
-        let mut progress = match self.identity.user_by_name(name).await {
-            Ok(user) => match self.known(name, Some(&user)) {
+        let mut progress = match self.identity.user_by_exact_name(name).await {
+            Ok(user) => match self.known(name, Some(user.id)) {
                 Some(progress) => progress,
                 None => self.begin(user, to).await?,
             },
@@ -107,27 +107,20 @@ impl HandoverService {
         let _ = tokio::time::timeout(ANSWER_TIME, ended).await;
         let now = progress.borrow().clone();
         if matches!(now.end, Some(Ended::Failed { .. })) {
-            self.running.lock().retain(|_, known| !known.progress.same_channel(&progress));
+            self.running.lock().remove(name);
         }
         Ok(now)
     }
 
     /// `user` is the present user of this name.
-    fn known(&self, name: &str, user: Option<&UserRecord>) -> Option<watch::Receiver<Handover>> {
-        let (running, name) = (self.running.lock(), name.trim());
-        let of_user = |user: &UserRecord| running.get(&user.name).filter(|known| known.user == user.id);
-        let alike = || running.iter().find(|(of, _)| super::user_name::is_same(of, name)).map(|(_, known)| known);
-        let known = match user {
-            Some(user) if user.name == name => of_user(user),
-            // When `Ana` has been handed over and deleted, the next question about her must not hand over `ana`.
-            Some(user) => of_user(user).or_else(|| running.get(name)),
-            None => running.get(name).or_else(alike),
-        }?;
+    fn known(&self, name: &str, user: Option<UserId>) -> Option<watch::Receiver<Handover>> {
+        let running = self.running.lock();
+        let known = running.get(name).filter(|known| user.is_none_or(|user| user == known.user))?;
         Some(known.progress.clone())
     }
 
     async fn begin(&self, user: UserRecord, to: &str) -> Result<watch::Receiver<Handover>> {
-        let to = self.identity.user_by_name(to).await?;
+        let to = self.identity.user_by_exact_name(to).await?;
         if user.id == UserId::ROOT {
             return Err(Error::Refused(Refusal::RootUser));
         }

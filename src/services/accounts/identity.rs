@@ -160,6 +160,12 @@ impl IdentityService {
         user.ok_or(Error::Refused(Refusal::NoSuchUser))
     }
 
+    /// For what cannot be undone: once `Ana` is deleted, her name would find an older user `ana`.
+    pub async fn user_by_exact_name(&self, name: &str) -> Result<UserRecord> {
+        let user = self.user_by_name(name).await?;
+        if user.name == name { Ok(user) } else { Err(Error::InexactUserName(user.name)) }
+    }
+
     /// Takes the name as people type it.
     pub async fn user_by_name(&self, name: &str) -> Result<UserRecord> {
         let name = name.to_owned();

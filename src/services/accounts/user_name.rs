@@ -29,13 +29,8 @@ pub fn choose<T>(items: Vec<T>, typed: &str, name_of: fn(&T) -> &str) -> Option<
 pub(crate) fn find(view: &dyn MetadataView, typed: &str) -> onggi_cluster::Result<Option<UserRecord>> {
     match query::user_by_name(view, typed)? {
         Some(user) => Ok(Some(user)),
-        None => find_among_all(view, typed),
+        None => Ok(choose(query::users(view)?, typed, |user| user.name.as_str())),
     }
-}
-
-/// Like `find`, but takes as long whether the user exists or not.
-pub(super) fn find_among_all(view: &dyn MetadataView, typed: &str) -> onggi_cluster::Result<Option<UserRecord>> {
-    Ok(choose(query::users(view)?, typed, |user| user.name.as_str()))
 }
 
 /// Returns whether a new user of this name would differ from another one only in spelling.
