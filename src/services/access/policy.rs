@@ -13,6 +13,7 @@ mod facts;
 mod json;
 mod pattern;
 pub mod pins;
+pub(crate) mod spelling;
 mod translation;
 
 pub use action::Action;

@@ -12,6 +12,7 @@ use crate::access::policy::condition::Condition;
 use crate::access::policy::json::Json;
 use crate::access::policy::pattern::Pattern;
 use crate::access::policy::pins::Pinned;
+use crate::access::policy::spelling::hint;
 use crate::access::policy::{AnyOf, Budget, Effect, NamedUser, Policy, PolicyPrincipal, Resource, Statement};
 use crate::access::principal::parse_account_id;
 
@@ -98,7 +99,7 @@ fn parse_statement(mut elements: Elements, context: &Context<'_>) -> Result<Stat
     let effect = match elements.required("Effect")?.into_text().as_deref() {
         Some("Allow") => Effect::Allow,
         Some("Deny") => Effect::Deny,
-        _ => return Err(PolicyFault::malformed("Invalid effect")),
+        other => return Err(PolicyFault::malformed(format!("Invalid effect{}", hint(other.unwrap_or_default())))),
     };
     let whom = match context.bucket {
         Some(_) => {
@@ -311,7 +312,13 @@ impl Elements {
     }
 
     fn required(&mut self, name: &str) -> Result<Json> {
-        self.take(name).ok_or_else(|| PolicyFault::malformed(format!("Missing required field {name}")))
+        self.take(name).ok_or_else(|| self.missing(name))
+    }
+
+    fn missing(&self, name: &str) -> PolicyFault {
+        let typed = self.0.iter().find(|(typed, _)| typed.eq_ignore_ascii_case(name));
+        let hint = typed.map(|(typed, _)| hint(typed)).unwrap_or_default();
+        PolicyFault::malformed(format!("Missing required field {name}{hint}"))
     }
 
     /// Returns the element, and whether it is the one that stands for everything else.
@@ -320,7 +327,7 @@ impl Elements {
             (Some(json), None) => Ok((json, false)),
             (None, Some(json)) => Ok((json, true)),
             (Some(_), Some(_)) => Err(PolicyFault::malformed(format!("{name} and {except} exclude each other"))),
-            (None, None) => Err(PolicyFault::malformed(format!("Missing required field {name}"))),
+            (None, None) => Err(self.missing(name)),
         }
     }
 
@@ -333,7 +340,7 @@ impl Elements {
     fn end(self) -> Result<()> {
         match self.0.first() {
             None => Ok(()),
-            Some((name, _)) => Err(PolicyFault::malformed(format!("Unknown field {name}"))),
+            Some((name, _)) => Err(PolicyFault::malformed(format!("Unknown field {name}{}", hint(name)))),
         }
     }
 }

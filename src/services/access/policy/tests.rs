@@ -352,7 +352,7 @@ fn what_is_not_enforced_is_refused() {
         {"Principal":{"AWS":"arn:aws:iam::000000000003:role/any"}}
             Malformed("Invalid principal in policy")
         {"Effect":"allow"}
-            Malformed("Invalid effect")
+            Malformed("Invalid effect: case matters, so write Allow instead of allow")
         {"Action":[]}
             Malformed("Invalid value of Action")
         {"Action":"GetObject"}
@@ -444,6 +444,8 @@ fn documents_that_are_no_policies_are_refused() {
         let parsed = Policy::parse_stored(document, &bucket(), Level::NEWEST);
         assert!(matches!(parsed, Err(PolicyFault::Malformed(_))), "{document}: {parsed:?}");
     }
+    let refused = Policy::parse_stored(r#"{"statement": []}"#, &bucket(), Level::NEWEST).unwrap_err();
+    assert!(refused.to_string().contains("write Statement instead of statement"), "{refused}");
 }
 
 /// Anybody can make a node compare the patterns with a thousand keys in one request. This would take a minute if a

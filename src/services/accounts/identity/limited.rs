@@ -1,6 +1,7 @@
 //! Limited access keys, and the IAM users that may have them (docs/accounts.md).
 //! Owns: looking them up, and what is checked before they are stored. Does not own: what they may do (`key_limits`).
 
+use onggi_base::text::straightened;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::iam::{
     self, IamChange, IamKind, IamPolicy, IamUserRecord, IdentityPage, KeyRights, LimitedKeyRecord, ListIdentities, Term,
@@ -15,6 +16,7 @@ use onggi_storage_engine::format::Level;
 use crate::access::key_limits::{KeyLimits, Reach};
 use crate::access::policy::Policy;
 use crate::access::policy::pins::{self, Pinned};
+use crate::access::policy::spelling::respelled;
 use crate::access::principal::{Principal, Secret, identity_arn};
 use crate::access::trust::Trust;
 use crate::accounts::identity::IdentityService;
@@ -144,7 +146,7 @@ impl KeyTerms {
             None if !has_reach && expires_ms.is_none() => Ok(None),
             None if !has_reach => Ok(Some(Self { policy: ALL_RIGHTS.to_owned(), expires_ms })),
             None => Ok(Some(Self { policy: reach.to_policy(), expires_ms })),
-            Some(policy) => Ok(Some(Self { policy: onggi_base::text::straightened(&policy), expires_ms })),
+            Some(policy) => Ok(Some(Self { policy: respelled(&straightened(&policy)), expires_ms })),
         }
     }
 }

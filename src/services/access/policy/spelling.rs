@@ -1,0 +1,68 @@
+//! Upper and lower case in the elements of a policy. Amazon S3 and IAM take one spelling, and so do their APIs here.
+//! Owns: the hint in their refusals, and the mending of policies that people type for their access keys.
+
+const ELEMENTS: [&str; 12] = [
+    "Version",
+    "Id",
+    "Statement",
+    "Sid",
+    "Effect",
+    "Principal",
+    "NotPrincipal",
+    "Action",
+    "NotAction",
+    "Resource",
+    "NotResource",
+    "Condition",
+];
+const EFFECTS: [&str; 2] = ["Allow", "Deny"];
+
+fn among(words: &[&'static str], typed: &str) -> Option<&'static str> {
+    words.iter().copied().find(|word| word.eq_ignore_ascii_case(typed))
+}
+
+/// Returns the end of a message about an element or effect. It is empty unless the case is wrong.
+pub(super) fn hint(typed: &str) -> String {
+    let right = among(&ELEMENTS, typed).or_else(|| among(&EFFECTS, typed)).filter(|right| *right != typed);
+    right.map(|right| format!(": case matters, so write {right} instead of {typed}")).unwrap_or_default()
+}
+
+/// Corrects the case of elements and effects. Every other byte stays, also in conditions.
+pub fn respelled(document: &str) -> String {
+    let mut mended = document.to_owned();
+    let (mut depth, mut start, mut is_escaped, mut element) = (0_usize, None, false, None);
+    for (at, byte) in document.bytes().enumerate() {
+        match (start, byte) {
+            (None, b'{') => depth += 1,
+            (None, b'}') => depth = depth.saturating_sub(1),
+            (None, b'"') => start = Some(at + 1),
+            (Some(from), b'"') if !is_escaped => {
+                let typed = &document[from..at];
+                let right = if document[at + 1..].trim_start().starts_with(':') {
+                    element = among(&ELEMENTS, typed).filter(|_| depth <= 2);
+                    element
+                } else {
+                    among(&EFFECTS, typed).filter(|_| element == Some("Effect"))
+                };
+                mended.replace_range(from..at, right.unwrap_or(typed));
+                start = None;
+            }
+            _ => {}
+        }
+        is_escaped = byte == b'\\' && !is_escaped;
+    }
+    mended
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_elements_and_effects_are_respelled() {
+        let rest = r#""Sid": "deny", "Resource": "é\"{action", "Condition": {"StringEquals": {"effect": "allow"}}}]}"#;
+        let typed = [r#"{"statement" : [{"EFFECT": "allow", "#, rest].concat();
+        assert_eq!(respelled(&typed), [r#"{"Statement" : [{"Effect": "Allow", "#, rest].concat());
+        assert_eq!(["Sids", "Sid"].map(hint), ["", ""]);
+    }
+}
