@@ -2,7 +2,7 @@
 //! Invariant: files are synced to disk before the state database records them, so that a power failure never looks
 //! like a deletion.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,14 +16,14 @@ use super::disk::{Changed, Disk};
 use super::execute::OperationContext;
 use super::plan::{Action, Operation, groups, plan};
 use super::remote::RemoteTree;
-use super::saving::{RETURN_TIME, takes_name};
+use super::saving::Round;
 use super::scan::scan;
 use super::state::{Change, Pair, State, StateNotWritten};
 use super::tree::{LocalItem, Trees, below};
 use crate::client::{DriveClient, is_passing};
 use crate::session::FILES_MAX;
 use crate::sharing;
-use crate::sync::excluded::Excluded;
+use crate::sync::excluded::{Excluded, is_ignore_file};
 
 /// Interval for writing finished operations to the state database. Each write requires a sync of the disk.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(500);
@@ -124,19 +124,8 @@ impl Engine {
         let mut outcome = Outcome::default();
         let mut idle_rounds = 0;
         for _ in 0..ROUNDS_MAX {
-            let mut is_busy = self.look().await?;
-            let mut operations = self.possible(&mut outcome);
-            let missing = operations.iter().filter(|operation| takes_name(&self.trees, operation));
-            let missing: BTreeSet<String> = missing.map(|operation| operation.key.clone()).collect();
-            if !missing.is_empty() {
-                // The scan may have fallen between two steps of a program that saves the file.
-                tokio::time::sleep(RETURN_TIME).await;
-                is_busy = self.look().await?;
-                operations = self.possible(&mut outcome);
-                let planned = operations.len();
-                operations.retain(|operation| !takes_name(&self.trees, operation) || missing.contains(&operation.key));
-                is_busy |= operations.len() < planned;
-            }
+            let first = self.round(&mut outcome).await?;
+            let Round { operations, is_busy, .. } = first.confirmed(self.round(&mut outcome)).await?;
             if operations.is_empty() {
                 outcome.is_settled = !is_busy;
                 return Ok(outcome);
@@ -150,9 +139,18 @@ impl Engine {
         Ok(outcome)
     }
 
-    /// Plans what has not failed in this pass. What a read-only share would refuse becomes a problem without a request.
-    fn possible(&self, outcome: &mut Outcome) -> Vec<Operation> {
+    /// Looks at both sides, and plans what has not failed in this pass. What a read-only share would refuse becomes a
+    /// problem without a request.
+    async fn round(&mut self, outcome: &mut Outcome) -> Result<Round> {
+        let is_busy = self.look().await?;
         let mut operations = plan(&self.trees);
+        let brings_patterns = |operation: &Operation| {
+            matches!(operation.action, Action::Download | Action::Resolve) && is_ignore_file(&operation.key)
+        };
+        if operations.iter().any(brings_patterns) {
+            // They may name secrets of this machine.
+            operations.retain(|operation| !matches!(operation.action, Action::Upload { .. } | Action::MakeRemote));
+        }
         for operation in &operations {
             if self.trees.is_read_only && matches!(operation.action, Action::Upload { .. } | Action::MakeRemote) {
                 let why = "the folder is shared read-only, so this stays on this machine only";
@@ -160,19 +158,13 @@ impl Engine {
             }
         }
         operations.retain(|operation| !outcome.problems.contains_key(&operation.key));
-        operations
+        Ok(Round::of(&self.trees, operations, is_busy))
     }
 
     /// Updates the trees of both sides. Returns whether something changed during the scan.
     async fn look(&mut self) -> Result<bool> {
         self.disk.check()?;
-        let was_listed = self.remote.cursor().is_some();
-        self.remote.read_ignore_file(self.disk.dir())?;
-        if was_listed && self.remote.cursor().is_none() {
-            // While an editor saves the ignore file, it is missing or empty for a moment.
-            tokio::time::sleep(RETURN_TIME).await;
-            self.remote.read_ignore_file(self.disk.dir())?;
-        }
+        self.remote.read_ignore_file(self.disk.dir()).await?;
         self.remote.refresh(&self.client, &mut self.trees.remote).await?;
         self.trees.is_read_only = sharing::is_read_only(&self.client).await?;
         self.disk.follow_role(&self.trees.synced, self.trees.is_read_only)?;

@@ -1,7 +1,6 @@
 //! Names and paths that are excluded from the sync. They are neither reported nor changed on either side.
 //! Owns: the patterns of the command line, of the ignore file and of temporary files, and the choice of subfolders.
 
-use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
@@ -11,8 +10,7 @@ use onggi_services::drive::name::{self, NameRule};
 
 use crate::sync::tree::{ancestors, is_below, key};
 
-/// The first that exists counts. Notepad adds the extension, and Explorer hides it.
-const IGNORE_FILES: [&str; 2] = [".onggiignore", ".onggiignore.txt"];
+const IGNORE_FILE: &str = ".onggiignore";
 const IGNORE_FILE_BYTES_MAX: u64 = 64 << 10;
 const QUOTES: [char; 7] = ['"', '\'', '“', '”', '„', '‘', '’'];
 
@@ -31,7 +29,11 @@ const TEMPORARY: &[&str] = &[
     "ppt[0-9a-f]*.tmp",
     "[0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f][0-9a-f]*.tmp",
     "*.*.tmp",
-    "*~",
+    // Only after an extension: titles of albums and films often end with a tilde.
+    "*.?~",
+    "*.??~",
+    "*.???~",
+    "*.????~",
     "*___jb_???___",
     ".goutputstream-*",
     "*.crswap",
@@ -94,9 +96,12 @@ impl Patterns {
     fn of_lines(lines: &str) -> Result<Self, PatternError> {
         let mut patterns = Self::default();
         for line in text::plain(lines).lines().map(str::trim).filter(|line| !line.starts_with('#')) {
-            // Quotes may be part of a name, or be around it.
-            let unquoted = Some(line.trim_matches(QUOTES)).filter(|unquoted| unquoted.len() < line.len());
-            let forms = unquoted.into_iter().chain([line]).map(|line| line.trim_end_matches(['/', '\\']));
+            // Quotes, brackets and what looks like a comment may be meant either way, so both count.
+            let bare = line.split_once(" # ").map_or(line, |(pattern, _)| pattern.trim_end()).trim_matches(QUOTES);
+            let literal = with_literal_brackets(bare);
+            let mut forms = vec![line, bare, literal.as_str()];
+            forms.dedup();
+            let forms = forms.into_iter().map(|form| form.trim_end_matches(['/', '\\']));
             for form in forms.filter(|form| !form.is_empty()) {
                 patterns.add(form).or_else(|_| patterns.add(&Pattern::escape(form)))?;
             }
@@ -114,6 +119,34 @@ impl Patterns {
         let is_there = |path: &str| self.paths.iter().any(|pattern| pattern.matches_with(path, OPTIONS));
         path.split('/').any(is_named) || ancestors(path).chain([path]).any(is_there)
     }
+}
+
+fn with_literal_brackets(pattern: &str) -> String {
+    pattern.replace("\\[", "[").replace("\\]", "]").replace('[', "[[]")
+}
+
+/// Notepad adds `.txt`, and Explorer hides it. After a conflict, this machine's patterns are in the conflicted copy.
+pub fn is_ignore_file(path: &str) -> bool {
+    let path = path.to_ascii_lowercase();
+    let ending = path.strip_prefix(IGNORE_FILE).filter(|ending| !ending.contains('/'));
+    ending.is_some_and(|ending| matches!(ending, "" | ".txt") || ending.starts_with(" (conflicted copy"))
+}
+
+fn read_lines(file: &Path) -> Result<String> {
+    let found = file.metadata()?;
+    if !found.is_file() || found.len() > IGNORE_FILE_BYTES_MAX {
+        bail!("it must be a file of at most {IGNORE_FILE_BYTES_MAX} bytes");
+    }
+    let bytes = std::fs::read(file)?;
+    let read = text::read(&bytes);
+    if matches!(read, Err(text::Unreadable::NotUtf8 { .. })) {
+        // The encoding of comments does not matter.
+        let lines = text::read(String::from_utf8_lossy(&bytes).as_bytes())?;
+        if lines.lines().all(|line| line.trim_start().starts_with('#') || !line.contains(char::REPLACEMENT_CHARACTER)) {
+            return Ok(lines);
+        }
+    }
+    Ok(read?)
 }
 
 /// Removes the differences that people do not see, or that the drive ignores: case, the form of accents, kinds of spaces.
@@ -139,17 +172,18 @@ impl Excluded {
         Ok(Self { only, ..self })
     }
 
-    /// Reads the ignore file of the synced folder. Returns whether its patterns have changed. If the file cannot be
+    /// Reads the ignore files of the synced folder. Returns whether their patterns have changed. If a file cannot be
     /// read, nothing may be synced: it may name secrets.
     pub fn read_file(&mut self, dir: &Path) -> Result<bool> {
-        let is_missing = |file: &Path| file.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound);
+        let listed = std::fs::read_dir(dir).and_then(Iterator::collect::<std::io::Result<Vec<_>>>);
+        let mut files = listed.with_context(|| format!("cannot read {}", dir.display()))?;
+        files.retain(|file| file.file_name().to_str().is_some_and(is_ignore_file));
+        files.sort_by_key(std::fs::DirEntry::file_name);
         let mut lines = String::new();
-        if let Some(file) = IGNORE_FILES.iter().map(|name| dir.join(name)).find(|file| !is_missing(file)) {
-            if file.metadata().is_ok_and(|found| !found.is_file() || found.len() > IGNORE_FILE_BYTES_MAX) {
-                bail!("{} must be a file of at most {IGNORE_FILE_BYTES_MAX} bytes", file.display());
-            }
-            lines = text::read_file(&file)
+        for file in files.iter().map(std::fs::DirEntry::path) {
+            lines += &read_lines(&file)
                 .with_context(|| format!("the sync stops, because it cannot read {}", file.display()))?;
+            lines.push('\n');
         }
         let before = std::mem::replace(&mut self.of_file, Patterns::of_lines(&lines)?);
         Ok(before != self.of_file)
@@ -190,6 +224,7 @@ mod tests {
             "a/._photo.jpg",
             "lu4821xk3a.tmp",
             "~WRD0001.tmp",
+            "notes.txt~",
             "film.mkv.part",
             "setup.exe.crdownload",
             "x/Y.ISO",
@@ -204,6 +239,7 @@ mod tests {
         {
             assert!(!excluded.has(path), "{path}");
         }
+        assert!(!excluded.has("Vol. 2 ~Live~/01.flac"));
         assert!(!Excluded::new(&[], true).unwrap().has(".DS_Store"));
         assert!(Excluded::new(&["[".to_owned()], true).is_err());
     }
@@ -213,14 +249,26 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let lines = "\u{feff}secrets.env\r\n.\\build\\cache\\\r\nRE\u{301}SUME\u{301}*\r\n“My\u{a0}Files”\r\n";
         let utf16: Vec<u8> = lines.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        std::fs::write(dir.path().join(IGNORE_FILES[0]), utf16).unwrap();
+        std::fs::write(dir.path().join(IGNORE_FILE), utf16).unwrap();
         let mut excluded = Excluded::default();
         assert!(excluded.read_file(dir.path()).unwrap());
         let paths = ["secrets.env", "build/cache/x", "Résumé.txt", "My Files/a", "build/x"];
         assert_eq!(paths.map(|path| excluded.has(path)), [true, true, true, true, false]);
-        std::fs::write(dir.path().join(IGNORE_FILES[0]), b"R\xe9sum\xe9*").unwrap();
+        std::fs::write(dir.path().join(IGNORE_FILE), b"R\xe9sum\xe9*").unwrap();
         let refused = format!("{:#}", excluded.read_file(dir.path()).unwrap_err());
         assert!(refused.contains("line 1 is not UTF-8"), "{refused}");
+    }
+
+    #[test]
+    fn no_pattern_is_lost_to_a_conflict_a_bracket_or_a_comment() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join(IGNORE_FILE), b"# caf\xe9\nTax [old]\n*.[oa]\nb\\[1\\].*").unwrap();
+        std::fs::write(dir.path().join(".onggiignore (conflicted copy one 2026-01-02)"), "keys # mine").unwrap();
+        std::fs::write(dir.path().join(".onggiignore.old"), "other").unwrap();
+        let mut excluded = Excluded::default();
+        excluded.read_file(dir.path()).unwrap();
+        let paths = ["Tax [old]/a", "main.o", "b[1].txt", "keys", "other"];
+        assert_eq!(paths.map(|path| excluded.has(path)), [true, true, true, true, false]);
     }
 
     #[test]

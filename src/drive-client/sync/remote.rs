@@ -10,6 +10,7 @@ use http::StatusCode;
 use serde_json::json;
 
 use super::disk::HIDDEN;
+use super::saving::RETURN_TIME;
 use super::tree::{Remote, RemoteFile, RemoteItem, Tree, is_below, key, remove_below};
 use crate::client::{DriveClient, Entry, File, Folder, Page, Refused, is_refused};
 use crate::entries::PAGE_ENTRIES;
@@ -120,9 +121,11 @@ impl RemoteTree {
     }
 
     /// If the patterns have changed, the next `refresh` lists everything again.
-    pub fn read_ignore_file(&mut self, dir: &Path) -> Result<()> {
-        if self.excluded.read_file(dir)? {
-            self.cursor = None;
+    pub async fn read_ignore_file(&mut self, dir: &Path) -> Result<()> {
+        if self.excluded.read_file(dir)? && self.cursor.take().is_some() {
+            // While an editor saves the file, it is missing or empty for a moment.
+            tokio::time::sleep(RETURN_TIME).await;
+            self.excluded.read_file(dir)?;
         }
         Ok(())
     }
@@ -165,5 +168,25 @@ pub fn remote_file(file: &File) -> RemoteFile {
         date: file.date(),
         executable: file.executable,
         private: file.private,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_ignore_file_that_is_being_saved_still_counts() {
+        let dir = tempfile::tempdir().unwrap();
+        let save = |lines: &str| std::fs::write(dir.path().join(".onggiignore"), lines).unwrap();
+        let mut remote =
+            RemoteTree { id: String::new(), path: String::new(), excluded: Excluded::default(), cursor: None };
+        save("secret");
+        remote.read_ignore_file(dir.path()).await.unwrap();
+        remote.cursor = Some("listed".to_owned());
+        save("");
+        let (read, ()) = futures::join!(remote.read_ignore_file(dir.path()), async { save("secret") });
+        read.unwrap();
+        assert!(remote.excluded().has("secret"));
     }
 }

@@ -1,8 +1,11 @@
 //! Files that a program is in the middle of saving: it has deleted or renamed the old file, and the new one has not got
 //! the name yet. Taking that for a deletion or a move would end the file's history, links and shares.
 
+use std::collections::BTreeSet;
 use std::fs::Metadata;
 use std::time::Duration;
+
+use anyhow::Result;
 
 use crate::sync::plan::{Action, Operation};
 use crate::sync::scan::{identity, stamp};
@@ -41,9 +44,55 @@ pub fn hold(trees: &mut Trees, temporary: &[Temporary]) {
     }
 }
 
+/// What one look at both sides has found to do.
+pub struct Round {
+    pub operations: Vec<Operation>,
+    /// Something changed during the scan.
+    pub is_busy: bool,
+    /// Keys of the files that would lose their name in the drive.
+    missing: BTreeSet<String>,
+}
+
+impl Round {
+    pub fn of(trees: &Trees, operations: Vec<Operation>, is_busy: bool) -> Self {
+        let missing = operations.iter().filter(|operation| takes_name(trees, operation));
+        let missing = missing.map(|operation| operation.key.clone()).collect();
+        Self { operations, is_busy, missing }
+    }
+
+    /// A scan can fall between two steps of a save, so a file only loses its name if it is missing in two of them.
+    pub async fn confirmed(self, again: impl Future<Output = Result<Self>>) -> Result<Self> {
+        if self.missing.is_empty() {
+            return Ok(self);
+        }
+        tokio::time::sleep(RETURN_TIME).await;
+        let Self { mut operations, is_busy, missing } = again.await?;
+        operations.retain(|operation| !missing.contains(&operation.key) || self.missing.contains(&operation.key));
+        Ok(Self { operations, is_busy: is_busy || !missing.is_subset(&self.missing), missing })
+    }
+}
+
 /// Returns whether the operation takes a file from its name in the drive.
-pub fn takes_name(trees: &Trees, operation: &Operation) -> bool {
+fn takes_name(trees: &Trees, operation: &Operation) -> bool {
     matches!(operation.action, Action::RemoveRemote | Action::MoveRemote { .. })
         && !trees.local.contains_key(&operation.key)
         && trees.remote.get(&operation.key).is_some_and(|remote| !remote.is_folder())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn without(keys: [&str; 2]) -> Round {
+        let operations = keys.map(|key| Operation { key: key.to_owned(), action: Action::RemoveRemote }).into();
+        Round { operations, is_busy: false, missing: keys.map(str::to_owned).into() }
+    }
+
+    #[tokio::test]
+    async fn only_a_file_that_is_missing_twice_is_deleted() {
+        let again = std::future::ready(Ok(without(["gone", "being saved now"])));
+        let round = without(["gone", "saved"]).confirmed(again).await.unwrap();
+        assert_eq!(round.operations, [Operation { key: "gone".to_owned(), action: Action::RemoveRemote }]);
+        assert!(round.is_busy);
+    }
 }

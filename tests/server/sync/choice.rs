@@ -39,6 +39,18 @@ async fn a_running_sync_follows_its_ignore_file() {
 }
 
 #[tokio::test]
+async fn the_ignore_file_of_the_drive_arrives_before_anything_is_uploaded() {
+    let node = Node::start(&[]);
+    let ana = Client::of(&node, "ana").await;
+    let one = Machine::of(&node, "ana", "one");
+    ana.put("/Docs/.onggiignore", "", b"*.env\n").await.ok();
+    one.write("keys.env", b"secret");
+    one.write("notes.txt", b"notes");
+    one.sync();
+    assert_eq!(ana.paths("/Docs").await, ["/Docs/.onggiignore", "/Docs/notes.txt"]);
+}
+
+#[tokio::test]
 async fn what_was_not_chosen_is_neither_fetched_nor_deleted() {
     let node = Node::start(&[]);
     let ana = Client::of(&node, "ana").await;
