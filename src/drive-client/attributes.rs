@@ -27,6 +27,11 @@ pub fn is_private(found: &Metadata) -> bool {
     found.mode() & 0o044 == 0
 }
 
+/// Returns whether only its owner may enter a folder. The drive has no permissions of folders, so its files count as private.
+pub fn is_closed(folder: &Metadata) -> bool {
+    folder.mode() & 0o011 == 0
+}
+
 /// Takes all rights from the group and from others. Nothing gives them back but the user.
 pub fn make_private(file: &File) -> io::Result<()> {
     let found = file.metadata()?;

@@ -141,7 +141,7 @@ impl EntryJson {
                     modified: text_form::time(head.modified_ms),
                     client_modified: text_form::client_time(head),
                     executable: Attributes::of(head).executable,
-                    private: Attributes::of(head).private.then_some(true),
+                    private: Attributes::of(head).private,
                     created,
                     content_hash: head.content_hash.map(hex::encode),
                     md5: md5(&head.etag).map(hex::encode),
@@ -174,7 +174,7 @@ impl RevisionJson {
             modified: text_form::time(revision.modified_ms),
             client_modified: text_form::client_time(revision),
             executable: Attributes::of(revision).executable,
-            private: Attributes::of(revision).private.then_some(true),
+            private: Attributes::of(revision).private,
             author: author(actor, &revision.author),
             device: revision.author.device.clone(),
             reason: match revision.reason {

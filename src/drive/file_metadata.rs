@@ -32,7 +32,7 @@ pub struct FileMetadata {
     /// Whether the file may be run as a program. With this, an `update` without `autorename` also makes a revision if only
     /// this or `client_modified` differs.
     pub executable: Option<bool>,
-    /// Whether only its owner may read the file on a client's disk. It does not limit sharing.
+    /// Whether only its owner may read the file on a client's disk. It does not limit sharing. If missing, it stays as it is.
     pub private: Option<bool>,
 }
 
@@ -73,7 +73,7 @@ impl FileMetadata {
             content_hash: self.content_hash()?,
             attributes: Attributes {
                 executable: self.executable,
-                private: self.private.unwrap_or(false),
+                private: self.private,
                 before_1970_seconds: self.client_modified.as_deref().and_then(text_form::seconds_before_1970),
             },
             ..SessionDetails::default()

@@ -12,7 +12,7 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::scan::{identity, stamp};
 use super::tree::{Identity, Stamp, Synced, Tree, ancestors, name_of};
-use crate::attributes::{make_private, set_executable, set_writable};
+use crate::attributes::{is_closed, make_private, set_executable, set_writable};
 
 /// Directory in the synced folder for the state database and unfinished transfers. It is not synced.
 pub const HIDDEN: &str = ".onggi-sync";
@@ -94,6 +94,11 @@ impl Disk {
             return Err(Changed.into());
         }
         Ok(file)
+    }
+
+    /// Returns whether a file is in a subfolder that only its owner may enter.
+    pub fn is_in_private_folder(&self, path: &str) -> bool {
+        ancestors(path).any(|folder| self.dir.join(folder).metadata().is_ok_and(|found| is_closed(&found)))
     }
 
     /// Takes or gives the permission to write. A file that is gone or cannot be changed is left as it is.

@@ -245,7 +245,8 @@ impl OperationContext<'_> {
         let was_private = |(_, then): (&str, &LocalFile)| then.stamp.private == Some(true);
         let stays_private = self.trees.remote.get(key).and_then(Remote::file).is_some_and(|there| there.private)
             && !self.trees.synced.get(key).and_then(Synced::file).is_some_and(was_private);
-        argument["private"] = json!(file.stamp.private == Some(true) || stays_private);
+        let is_private = file.stamp.private == Some(true) || self.disk.is_in_private_folder(&local.path);
+        argument["private"] = json!(is_private || stays_private);
         let made = match &chunks {
             Some(chunks) => self.send_pieces(key, file, opened, chunks, over, &argument).await?,
             None => self.send_whole(file, opened, &argument).await?,

@@ -21,8 +21,8 @@ const MODIFIED: &str = "mtime";
 pub struct Attributes {
     /// `None` if the client did not say.
     pub executable: Option<bool>,
-    /// Only its owner could read the file on the client's disk.
-    pub private: bool,
+    /// Only its owner could read the file on the client's disk. `None` in a request keeps what the file has.
+    pub private: Option<bool>,
     /// How long before 1970 the file was modified. Its `client_modified_ms` is then 0.
     pub before_1970_seconds: Option<u64>,
 }
@@ -33,7 +33,7 @@ impl Attributes {
         let modified = value(MODIFIED).filter(|_| revision.client_modified_ms == Some(0));
         Self {
             executable: value(EXECUTABLE).and_then(|value| value.parse().ok()),
-            private: value(PRIVATE).is_some_and(|value| value == "true"),
+            private: value(PRIVATE).is_some_and(|value| value == "true").then_some(true),
             before_1970_seconds: modified.and_then(|value| value.strip_prefix('-')?.parse().ok()),
         }
     }
@@ -41,12 +41,26 @@ impl Attributes {
     pub(super) fn user_metadata(self) -> Pairs {
         let executable = self.executable.map(|executable| (EXECUTABLE.to_owned(), executable.to_string()));
         let modified = self.before_1970_seconds.map(|seconds| (MODIFIED.to_owned(), format!("-{seconds}")));
-        let private = self.private.then(|| (PRIVATE.to_owned(), true.to_string()));
+        let private = (self.private == Some(true)).then(|| (PRIVATE.to_owned(), true.to_string()));
         executable.into_iter().chain(modified).chain(private).collect()
     }
 }
 
 impl DriveService {
+    /// A program that knows nothing of permissions must not make a private file readable for all on the next machine.
+    pub(super) async fn with_privacy(&self, actor: &Actor, mut target: FileTarget) -> Result<FileTarget> {
+        let is_private = match target.attributes.private {
+            Some(is_private) => is_private,
+            None if target.mode == WriteMode::Add => false,
+            None => match self.entry(actor, target.revises.map_or(At::Path(target.path.clone()), At::Entry)).await {
+                Err(Error::Refused(_)) => false,
+                found => found?.record.file().is_some_and(|file| Attributes::of(&file.head).private.is_some()),
+            },
+        };
+        target.attributes.private = is_private.then_some(true);
+        Ok(target)
+    }
+
     /// An update with the same contents changes nothing. But a client that sends `executable` keeps attributes in step,
     /// so its update is written if the time or an attribute differs. Only another revision with the same contents can be
     /// replaced in place of the one that it names.

@@ -166,6 +166,7 @@ impl DriveService {
         let (hashed, content) = futures::join!(running.finish(), writer.finish());
         let digests = hashed?.finish();
         claims.check(&digests)?;
+        let target = self.with_privacy(actor, target).await?;
         let (content, file) = (content?, target.file(&digests, ETag { md5: [0; 16], parts: None }));
         let put = |path, mode, rename| {
             TreeChange::PutFile(PutFile { path, mode, rename, content: content.clone(), file: file.clone() })

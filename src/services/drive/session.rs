@@ -288,6 +288,7 @@ impl DriveService {
             }
         };
         claims.check(&digests)?;
+        let target = &self.with_privacy(actor, target.clone()).await?;
         let finish = |path, mode, rename| {
             TreeChange::FinishSession(FinishSession {
                 session: session.record.session,

@@ -178,7 +178,9 @@ impl Record for SessionDetails {
             });
         }
         if encoder.level() >= Level(3) {
-            encoder.bool(self.attributes.private);
+            encoder.option(self.attributes.private, |encoder, private| {
+                encoder.bool(private);
+            });
         }
     }
 
@@ -210,7 +212,7 @@ impl Record for SessionDetails {
                 Attributes {
                     executable: decoder.option(Decoder::bool)?,
                     before_1970_seconds: decoder.option(Decoder::varint)?,
-                    private: version >= 10 && decoder.bool()?,
+                    private: if version < 10 { None } else { decoder.option(Decoder::bool)? },
                 }
             },
         })
@@ -258,10 +260,10 @@ mod tests {
             revises: Some(Revised { entry: EntryId(300), path: "/d".into() }),
             begun_in: Some(SharedPlace { folder: EntryId(300), user: UserId(9) }),
             upload_metadata: Some("path L0E=".into()),
-            attributes: Attributes { executable: Some(true), private: false, before_1970_seconds: Some(5) },
+            attributes: Attributes { executable: Some(true), private: None, before_1970_seconds: Some(5) },
         };
         let private =
-            SessionDetails { attributes: Attributes { private: true, ..details.attributes }, ..details.clone() };
+            SessionDetails { attributes: Attributes { private: Some(true), ..details.attributes }, ..details.clone() };
         assert_eq!(SessionDetails::from_bytes(&private.to_bytes_at(Level(3))).unwrap(), private);
         let newest = details.to_bytes_at(Level(2));
         assert_eq!(SessionDetails::from_bytes(&newest).unwrap(), details);

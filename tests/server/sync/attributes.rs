@@ -65,13 +65,20 @@ async fn put_and_get_carry_them_too() {
 #[tokio::test]
 async fn a_private_file_stays_private() {
     let node = Node::start(&[]);
-    let _ana = Client::of(&node, "ana").await;
+    let ana = Client::of(&node, "ana").await;
     let (one, two) = (Machine::of(&node, "ana", "one"), Machine::of(&node, "ana", "two"));
     one.write("key", b"secret");
     fs::set_permissions(one.at("key"), Permissions::from_mode(0o600)).unwrap();
+    one.write("ssh/key", b"secret");
+    fs::set_permissions(one.at("ssh"), Permissions::from_mode(0o700)).unwrap();
     one.sync();
+    ana.put("/Docs/key", "&mode=overwrite", b"edited on the page").await.ok();
     two.sync();
     assert!(one.command().arg("put").arg(one.at("key")).output().unwrap().status.success());
     assert!(two.command().args(["get", "/key", "--to"]).arg(two.at("got")).output().unwrap().status.success());
-    assert_eq!(["key", "got/key"].map(|name| two.at(name).metadata().unwrap().mode() & 0o777), [0o600; 2]);
+    assert_eq!(["key", "ssh/key", "got/key"].map(|name| two.at(name).metadata().unwrap().mode() & 0o777), [0o600; 3]);
+    // Only a client that knows permissions can open the file up.
+    fs::set_permissions(two.at("key"), Permissions::from_mode(0o644)).unwrap();
+    two.sync();
+    assert!(ana.call("/files/metadata", json!({ "path": "/Docs/key" })).await.ok()["private"].is_null());
 }
