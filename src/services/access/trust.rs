@@ -10,6 +10,7 @@ use serde::{Deserialize, Deserializer};
 use super::principal::{Principal, parse_account_id};
 use crate::access::admission::RequestSender;
 use crate::access::policy::pins::Pinned;
+use crate::access::policy::spelling::hint;
 use crate::access::policy::{Access, Action, Budget, PolicyFault, Requester, TrustConditions};
 
 #[derive(Debug, Deserialize)]
@@ -130,7 +131,7 @@ impl Trust {
             let is_deny = match statement.effect.as_str() {
                 "Allow" => false,
                 "Deny" => true,
-                _ => return Err(PolicyFault::malformed("Invalid effect")),
+                other => return Err(PolicyFault::malformed(format!("Invalid effect{}", hint(other)))),
             };
             let actions = parse_actions(&statement.action.into_vec())?;
             let principals = parse_principals(statement.principal, &pinned)?;

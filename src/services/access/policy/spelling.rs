@@ -22,7 +22,7 @@ fn among(words: &[&'static str], typed: &str) -> Option<&'static str> {
 }
 
 /// Returns the end of a message about an element or effect. It is empty unless the case is wrong.
-pub(super) fn hint(typed: &str) -> String {
+pub fn hint(typed: &str) -> String {
     let right = among(&ELEMENTS, typed).or_else(|| among(&EFFECTS, typed)).filter(|right| *right != typed);
     right.map(|right| format!(": case matters, so write {right} instead of {typed}")).unwrap_or_default()
 }
