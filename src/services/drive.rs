@@ -9,6 +9,7 @@ pub mod across;
 pub mod activity;
 pub mod actor;
 pub mod attributes;
+pub mod chunks;
 pub mod concatenation;
 pub mod content_hash;
 pub mod dav;

@@ -189,7 +189,7 @@ def test_an_app_continues_numbered_chunks(dav):
     steps = [("MKCOL", "", None), ("PUT", "/000001", b"one"), ("PUT", "/000002", b", two"), ("MKCOL", "", None)]
     assert [dav.status(method, transfer + name, data, **target) for method, name, data in steps] == [201, 201, 201, 405]
     chunks = {url.removeprefix(transfer): chunk["getcontentlength"] for url, chunk in listed(dav, transfer).items()}
-    assert chunks == {"/00001": "3", "/00002": "5"}
+    assert chunks == {"/000001": "3", "/000002": "5"}
     assert [dav.status("PUT", f"{transfer}/000003", b", three"), dav.status("MOVE", f"{transfer}/.file", **target)] == [201, 201]
     assert dav.drive.get("/file") == b"one, two, three"
     assert dav.status("MKCOL", transfer, **target) == 201 and listed(dav, transfer) == {}

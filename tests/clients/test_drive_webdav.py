@@ -283,7 +283,7 @@ def test_chunks_may_come_at_once_and_again(dav):
     with ThreadPoolExecutor(2) as pool:
         assert list(pool.map(lambda number: dav.status("PUT", f"{transfer}/{number:05}", chunks[number - 1]), [3, 2])) == [201, 201]
     assert dav.status("PUT", f"{transfer}/00003", chunks[2]) == 201
-    assert dav.status("PUT", f"{transfer}/00001", chunks[0]) == 409, "a late retry drops no chunks"
+    assert dav.status("PUT", f"{transfer}/00001", chunks[0]) == 201, "a late retry drops no chunks"
 
     def finish(tag, size):
         return dav.status("MOVE", f"{transfer}/.file", Destination=f"{dav.url}/file", If=f"<{dav.url}/file> ([{tag}])", OC_Total_Length=str(size))

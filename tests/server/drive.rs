@@ -1,6 +1,7 @@
 //! The drive as programs use it: a node over HTTPS, users with tokens, files and folders.
 
 mod changed_node;
+mod chunks;
 pub mod client;
 mod copies;
 mod copy_range;

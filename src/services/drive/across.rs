@@ -4,7 +4,7 @@
 
 use futures::{StreamExt, TryStreamExt, stream};
 use onggi_cluster::id::EntryId;
-use onggi_cluster::metadata::outcome::{EntryChanged, Refusal};
+use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::TreePath;
 use onggi_cluster::metadata::tree::command::{At, WriteMode};
 use onggi_storage_engine::env::spawn;
@@ -16,7 +16,6 @@ use crate::drive::concatenation::of_source;
 use crate::drive::entries::Entry;
 use crate::drive::new_file::{FileClaims, FileTarget};
 use crate::drive::revisions::StoredFile;
-use crate::drive::session::Session;
 use crate::drive::whole_folder::Member;
 use crate::drive::{DriveService, name};
 use crate::error::{Error, Result};
@@ -50,25 +49,6 @@ impl DriveService {
                 Some(file) => service.file_across(&crossing, file.head.rev).await,
                 None => service.folder_across(&crossing).await,
             }
-        })
-        .await
-    }
-
-    /// Makes a file of a session that `from` has begun somewhere else, and ends the session.
-    pub async fn finish_across(
-        &self,
-        (from, session): (Actor, Session),
-        (to, target): (Actor, FileTarget),
-        claims: FileClaims,
-    ) -> Result<EntryChanged> {
-        let service = self.clone();
-        to_the_end(async move {
-            let content = service.stored_session(&from, &session).await?;
-            let pieces = service.content.read(&content, 0..content.bytes).await?.into_pieces();
-            let stored = service.put_file(&to, target, claims, pieces).await.map_err(of_source)?;
-            // The file is there. A session that cannot be deleted now is deleted when it expires.
-            let _: Result<()> = service.abort_session(&from, session.record.session).await;
-            Ok(stored)
         })
         .await
     }

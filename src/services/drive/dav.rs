@@ -1,12 +1,11 @@
-//! What only WebDAV asks of a tree: properties, locks, a move with a condition, the chunks of an upload, what is shared of
-//! it.
+//! What only WebDAV asks of a tree: properties, locks, a move with a condition, what is shared of it.
 //! Invariant: a member sees the locks that bear on the shared folder, changes only those in it, and does not learn where
 //! it is. `apply` takes these records from the owner only, so a member's role is checked here, just before the change.
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
-use onggi_cluster::id::{EntryId, UploadId, UserId};
+use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::key::{self, BucketKey, Key, TreeKey};
 use onggi_cluster::metadata::limits::DAV_LOCKS;
 use onggi_cluster::metadata::outcome::Refusal;
@@ -14,7 +13,6 @@ use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::tree::command::{At, Below, SeenEntry, TreeChange};
 use onggi_cluster::metadata::tree::dav::{self, DavLock, DavRecord};
 use onggi_cluster::metadata::tree::{self, EntryName, TreePath};
-use onggi_cluster::metadata::upload;
 use onggi_cluster::metadata::view::{KeyRange, MetadataView};
 use onggi_storage_engine::format::Level;
 
@@ -26,8 +24,6 @@ use crate::fresh;
 
 /// Of a drive with more links or members, not all entries are marked.
 const LINKS_MAX: usize = 10_000;
-/// Records of parts hold small contents themselves, so not all are read at once.
-const PARTS_PAGE: usize = 256;
 
 /// The locks of a tree that have not expired, as one actor has read them.
 pub struct Locks {
@@ -152,20 +148,6 @@ impl DriveService {
         self.notifier.changed(actor.principal.owner_key());
         actor.notes(&moved.path);
         Ok(moved.into())
-    }
-
-    /// Returns the sizes of the parts that a session has stored, in order.
-    pub async fn part_sizes(&self, actor: &Actor, session: UploadId) -> Result<Vec<u64>> {
-        self.read_within(actor, move |view, reach| {
-            let (tree, mut sizes, mut after) = (reach.tree, Vec::new(), 0);
-            loop {
-                let parts = upload::query::parts(view, tree.0.owner, tree.0.bucket, session, after, PARTS_PAGE)?;
-                let Some(last) = parts.last() else { return Ok(sizes) };
-                after = last.number;
-                sizes.extend(parts.iter().map(|part| part.bytes));
-            }
-        })
-        .await
     }
 
     /// Returns the first members of all folders and files, also of those in the trash.

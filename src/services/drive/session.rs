@@ -258,7 +258,7 @@ impl DriveService {
         Ok(Appended { received: self.append_part(actor, append).await?, end, broke_off: None })
     }
 
-    async fn append_part(&self, actor: &Actor, append: AppendSession) -> Result<u64> {
+    pub(super) async fn append_part(&self, actor: &Actor, append: AppendSession) -> Result<u64> {
         match self.change(actor, TreeChange::AppendSession(append)).await? {
             Outcome::SessionAppended { received } => Ok(received),
             outcome => Err(Error::unexpected(outcome)),
@@ -346,7 +346,7 @@ fn expires_ms() -> u64 {
     fresh::unix_ms() + SESSION_AGE_MAX.as_millis() as u64
 }
 
-fn append_of(record: &SessionRecord, offset: u64, part: NewPart, state: Bytes) -> AppendSession {
+pub(super) fn append_of(record: &SessionRecord, offset: u64, part: NewPart, state: Bytes) -> AppendSession {
     AppendSession { session: record.session, offset, part, state, expires_ms: expires_ms(), close: false }
 }
 
@@ -355,7 +355,7 @@ fn nothing() -> NewPart {
     NewPart { number: 0, content: NewContent::empty(), md5: [0; 16], checksum: None }
 }
 
-fn running_hash(record: &SessionRecord) -> Result<ContentHash> {
+pub(super) fn running_hash(record: &SessionRecord) -> Result<ContentHash> {
     if record.state.is_empty() {
         return Ok(ContentHash::default());
     }

@@ -1,11 +1,9 @@
 //! Nextcloud's uploads in chunks: MKCOL makes a transfer, each PUT adds a chunk, MOVE of `.file` ends it.
-//! A transfer is an upload session. Chunks are in place as they arrive, so nothing is assembled at the end. A client that
-//! comes back lists the chunks with PROPFIND, and sends the rest.
+//! A transfer is an upload session, whose chunks the drive service puts together. A client that comes back lists them
+//! with PROPFIND, and sends the rest.
 //! A transfer that begins without a destination is in the user's own drive, and is copied if it ends in a share.
 //! Invariant: every transfer has a session with a new id, though clients use names again: a stored file keeps its parts
 //! under the id of its session.
-
-use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
@@ -14,31 +12,22 @@ use onggi_cluster::id::UploadId;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::SessionKind;
 use onggi_services::Error;
+use onggi_services::access::standing;
+use onggi_services::drive::DriveService;
 use onggi_services::drive::actor::Actor;
+use onggi_services::drive::chunks::ChunkName;
 use onggi_services::drive::name::path_text;
 use onggi_services::drive::new_file::FileClaims;
-use onggi_services::drive::session::{NewSession, Piece, Session};
+use onggi_services::drive::session::{NewSession, Session};
 use onggi_services::drive::session_details::SessionDetails;
 use onggi_services::drive::shares::ShareError;
+use onggi_storage_engine::env::spawn;
 use sha2::{Digest, Sha256};
-use tokio::time::{Instant, sleep};
 
 use crate::compat::webdav::listing::{self, Row};
 use crate::compat::webdav::{Asked, not_allowed, precondition_failed, upload};
 use crate::error::{DriveError, Result};
 use crate::{request, text_form};
-
-/// How long a chunk waits for those before it, which some clients send at the same time.
-const TURN_TIME_MAX: Duration = Duration::from_secs(45);
-const TURN_POLL: Duration = Duration::from_millis(100);
-
-/// Where a chunk belongs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Position {
-    Offset(u64),
-    /// From 1.
-    Number(u64),
-}
 
 /// The session that has the chunks, and the user where it is.
 type Open = (Actor, Session);
@@ -85,12 +74,22 @@ impl Transfer {
     }
 
     async fn begin(self, asked: &Asked<'_>, actor: &Actor, details: SessionDetails, bytes: Option<u64>) -> Result<()> {
-        let (drive, kind) = (asked.drive, SessionKind::Sequential);
-        let id = drive.create_session(actor, NewSession { details, kind, bytes }).await?;
+        let id =
+            asked.drive.create_session(actor, NewSession { details, kind: SessionKind::Sequential, bytes }).await?;
+        Ok(self.lead_to(asked.drive, asked.mounts.user, actor, id).await?)
+    }
+
+    async fn lead_to(
+        self,
+        drive: &DriveService,
+        user: &Actor,
+        actor: &Actor,
+        id: UploadId,
+    ) -> onggi_services::Result<()> {
         let path = request::root_of(actor).map_or_else(|| id.to_string(), |root| format!("{id} {root}"));
         let details = SessionDetails { path: Some(path), ..SessionDetails::default() };
-        let name = NewSession { details, kind, bytes: Some(0) };
-        Ok(drive.create_session_as(asked.mounts.user, self.0, name).await.map(drop)?)
+        let name = NewSession { details, kind: SessionKind::Sequential, bytes: Some(0) };
+        drive.create_session_as(user, self.0, name).await.map(drop)
     }
 }
 
@@ -113,7 +112,7 @@ pub async fn answer(asked: &Asked<'_>, transfer: &str, file: Option<&str>, body:
             transfer.end(asked, Some(&transfer.open(asked).await?)).await?;
             Ok(StatusCode::NO_CONTENT.into_response())
         }
-        ("PUT", Some(name)) => put(asked, transfer, Position::of(name, asked.header("oc-chunk-offset"))?, body).await,
+        ("PUT", Some(name)) => put(asked, transfer, name, body).await,
         ("MOVE", Some(".file")) => finish(asked, transfer).await,
         _ => Err(not_allowed("a transfer takes MKCOL, PROPFIND, PUT of chunks, MOVE of .file, and DELETE")),
     }
@@ -139,68 +138,27 @@ async fn make(asked: &Asked<'_>, transfer: Transfer) -> Result<Response> {
     Ok(StatusCode::CREATED.into_response())
 }
 
-/// The names of chunks are not kept. Clients that name a destination in MKCOL count from 1. Of the older ones, some count
-/// from 0 and some use offsets, so they get all bytes as one chunk 0, which both continue after.
+/// A finished transfer has all its bytes as one chunk.
 async fn chunks(asked: &Asked<'_>, (actor, session): &Open) -> Result<Vec<Row>> {
-    let received = session.record.received;
-    if session.details.path.is_none() || session.finished().is_some() {
-        let name = if session.details.path.is_none() { "0000000000000000" } else { "00001" };
-        return Ok((received > 0).then(|| Row::file(name.to_owned(), received)).into_iter().collect());
+    if session.finished().is_some() {
+        return Ok(vec![Row::file("00001".to_owned(), session.record.received)]);
     }
-    let sizes = asked.drive.part_sizes(actor, session.record.session).await?;
-    Ok(sizes.into_iter().zip(1..).map(|(bytes, number): (u64, u32)| Row::file(format!("{number:05}"), bytes)).collect())
+    let chunks = asked.drive.chunks(actor, session).await?;
+    Ok(chunks.into_iter().map(|chunk| Row::file(chunk.name.text(), chunk.range.end - chunk.range.start)).collect())
 }
 
-impl Position {
-    /// Desktop clients send the offset in a header, rclone names a chunk `FIRST-LAST`, and others count from 1.
-    fn of(name: &str, offset: Option<&str>) -> Result<Self> {
-        let position = match offset.or_else(|| name.split_once('-').map(|(first, _)| first)) {
-            Some(offset) => offset.parse().ok().map(Self::Offset),
-            None => name.parse().ok().filter(|number| *number > 0).map(Self::Number),
-        };
-        position.ok_or_else(|| DriveError::invalid("a chunk is named by its number from 1, or has OC-Chunk-Offset"))
-    }
-
-    /// Returns `None` while chunks before it are missing.
-    fn offset(self, session: &Session, bytes: u64) -> Result<Option<u64>> {
-        let (received, next) = (session.record.received, u64::from(session.record.parts) + 1);
-        match self {
-            Self::Offset(offset) => Ok((offset <= received).then_some(offset)),
-            Self::Number(number) if number >= next => Ok((number == next).then_some(received)),
-            // The client did not get the answer to its last chunk.
-            Self::Number(number) if number + 1 == next && bytes <= received => Ok(Some(received - bytes)),
-            Self::Number(_) => Err(DriveError::conflict("incorrect_offset", "this chunk is stored already")),
-        }
-    }
-}
-
-async fn put(asked: &Asked<'_>, transfer: Transfer, position: Position, body: Body) -> Result<Response> {
+async fn put(asked: &Asked<'_>, transfer: Transfer, name: &str, body: Body) -> Result<Response> {
+    let no_name = || DriveError::invalid("a chunk is named by a number, by FIRST-LAST, or by up to 15 bytes of text");
+    let name = ChunkName::parse(name).ok_or_else(no_name)?;
     let bytes = request::content_length(&asked.head.headers).filter(|bytes| *bytes > 0);
     let bytes =
         bytes.ok_or_else(|| DriveError::new(StatusCode::LENGTH_REQUIRED, "invalid", "a chunk needs a length"))?;
-    let (mut actor, mut session) = transfer.open(asked).await?;
-    // Desktop clients begin again without MKCOL. From others it may be a retry, which must not drop later chunks.
-    let may_begin_again =
-        session.record.parts == 1 || session.record.parts > 1 && asked.header("oc-chunk-offset").is_some();
-    if matches!(position, Position::Offset(0) | Position::Number(1)) && may_begin_again {
-        transfer.end(asked, Some(&(actor.clone(), session.clone()))).await?;
-        transfer.begin(asked, &actor, session.details, session.record.bytes).await?;
-        (actor, session) = transfer.open(asked).await?;
+    let (actor, session) = transfer.open(asked).await?;
+    if session.record.bytes.is_some_and(|total| bytes > total) {
+        return Err(Error::Refused(Refusal::SizeMismatch).into());
     }
-    let end = Instant::now() + TURN_TIME_MAX;
-    let offset = loop {
-        match position.offset(&session, bytes)? {
-            Some(offset) => break offset,
-            None if Instant::now() < end => sleep(TURN_POLL).await,
-            None => return Err(DriveError::conflict("incorrect_offset", "the chunks before this one did not arrive")),
-        }
-        (actor, session) = transfer.open(asked).await?;
-    };
-    let piece = Piece { whole: true, ..Piece::new(offset, Some(bytes), request::pieces(body)) };
-    match asked.drive.append(&actor, &session, piece).await?.broke_off {
-        None => Ok(StatusCode::CREATED.into_response()),
-        Some(error) => Err(error.into()),
-    }
+    asked.drive.put_chunk(&actor, &session, name, request::pieces(body)).await?;
+    Ok(StatusCode::CREATED.into_response())
 }
 
 async fn finish(asked: &Asked<'_>, transfer: Transfer) -> Result<Response> {
@@ -211,20 +169,29 @@ async fn finish(asked: &Asked<'_>, transfer: Transfer) -> Result<Response> {
         Some(finished) => return upload::stored(asked, Ok(finished), true),
         None => {}
     }
-    let standing = asked.entry(&path).await?;
+    let replaced = asked.entry(&path).await?;
     // The conditions are about the destination.
-    asked.check_tags(standing.as_ref())?;
-    asked.check_locks(&path, &[(&path, upload::touch(standing.as_ref()))]).await?;
+    asked.check_tags(replaced.as_ref())?;
+    asked.check_locks(&path, &[(&path, upload::touch(replaced.as_ref()))]).await?;
     let must_be_new = asked.header("overwrite").is_some_and(|overwrite| overwrite.eq_ignore_ascii_case("F"));
-    if must_be_new && standing.is_some() {
+    if must_be_new && replaced.is_some() {
         return Err(precondition_failed("the destination exists"));
     }
-    let target = upload::target(asked, path, standing.as_ref(), (asked.names_a_state(), must_be_new)).await?;
+    let target = upload::target(asked, path, replaced.as_ref(), (asked.names_a_state(), must_be_new)).await?;
     let bytes = total_bytes(asked)?.or(session.record.bytes);
     let claims = FileClaims { bytes, md5: upload::checksum(asked, "MD5")?, content_hash: None };
-    let stored = match is_across {
-        true => asked.drive.finish_across((actor, session), (asked.actor.clone(), target), claims).await,
-        false => asked.drive.finish_session(&actor, &session, &target, &claims).await,
+    let (drive, user, to) = (asked.drive.clone(), asked.mounts.user.clone(), asked.actor.clone());
+    // A copy runs to its end if the connection breaks, and the name then leads to it, for a client that asks again.
+    let storing = async move {
+        let (stored, finished) = drive.finish_chunks((&actor, &session), (&to, &target), &claims).await?;
+        if finished != session.record.session {
+            // The file is there. A session that cannot be deleted now is deleted when it expires.
+            let _ = drive.abort_session(&actor, session.record.session).await;
+            let _ = drive.abort_session(&user, transfer.0).await;
+            let _ = transfer.lead_to(&drive, &user, &to, finished).await;
+        }
+        Ok::<_, Error>(stored)
     };
-    upload::stored(asked, stored, standing.is_none())
+    let stored = spawn(standing::carried(storing)).await.unwrap_or(Err(Error::Hashing));
+    upload::stored(asked, stored, replaced.is_none())
 }

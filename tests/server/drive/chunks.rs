@@ -1,0 +1,64 @@
+//! Nextcloud's uploads in chunks: the file is the chunks as they were last sent, in the order of their names.
+
+use bytes::Bytes;
+use futures::future::join_all;
+use http::Method;
+use md5::{Digest, Md5};
+
+use super::client::Client;
+use crate::answer::Answer;
+use crate::node::Node;
+
+const FILE: &str = "/remote.php/dav/files/ana/file";
+
+async fn ask(ana: &Client<'_>, method: &str, name: &str, total: usize, body: &[u8]) -> Answer {
+    let (method, total) = (Method::from_bytes(method.as_bytes()).unwrap(), total.to_string());
+    let headers = [("destination", FILE), ("oc-total-length", total.as_str())];
+    ana.send(method, &format!("/remote.php/dav/uploads/ana/t/{name}"), &headers, Bytes::copy_from_slice(body)).await
+}
+
+async fn finishes_as(ana: &Client<'_>, whole: &[u8]) {
+    assert_eq!(ask(ana, "MOVE", ".file", whole.len() + 1, b"").await.status, 400);
+    // A client asks again if it did not get the answer.
+    for _ in 0..2 {
+        let moved = ask(ana, "MOVE", ".file", whole.len(), b"").await;
+        assert!(moved.status.is_success(), "{}", moved.text());
+    }
+    let file = ana.send(Method::GET, FILE, &[], Bytes::new()).await;
+    assert!(file.body == whole, "other contents: {} bytes", file.body.len());
+    assert_eq!(file.header("oc-checksum"), format!("MD5:{}", hex::encode(Md5::digest(whole))));
+}
+
+#[tokio::test]
+async fn chunks_count_as_last_sent_in_the_order_of_their_names() {
+    let node = Node::start(&[]);
+    let ana = Client::of(&node, "ana").await;
+    for (sent, whole) in [
+        ("1=a 2=b 2=b 1=a 3=c", "abc"),
+        ("1=a 2=b 2=x 3=c", "axc"),
+        ("1=a 2=b 2=longer", "alonger"),
+        ("10=c 9=b 0=z", "zbc"),
+        ("0000000000000002-0000000000000003=cd 0000000000000000-0000000000000001=ab", "abcd"),
+    ] {
+        assert_eq!(ask(&ana, "MKCOL", "", whole.len(), b"").await.status, 201);
+        for (name, bytes) in sent.split(' ').map(|chunk| chunk.split_once('=').unwrap()) {
+            assert_eq!(ask(&ana, "PUT", name, whole.len(), bytes.as_bytes()).await.status, 201, "{sent}");
+            assert!(ask(&ana, "PROPFIND", "", 0, b"").await.text().contains(&format!("/t/{name}</d:href>")));
+        }
+        finishes_as(&ana, whole.as_bytes()).await;
+    }
+}
+
+#[tokio::test]
+async fn chunks_that_come_at_once_need_the_quota_once() {
+    let node = Node::start(&[]);
+    let ana = Client::of(&node, "ana").await;
+    node.admin_ok(&["user", "quota", "ana", "3MiB"]);
+    let chunks: Vec<(String, Vec<u8>)> =
+        (1..=8).map(|number: u8| (number.to_string(), vec![number; 300_000])).collect();
+    let whole: Vec<u8> = chunks.iter().flat_map(|(_, bytes)| bytes.clone()).collect();
+    assert_eq!(ask(&ana, "MKCOL", "", whole.len(), b"").await.status, 201);
+    let sent = join_all(chunks.iter().rev().map(|(name, bytes)| ask(&ana, "PUT", name, whole.len(), bytes))).await;
+    assert!(sent.iter().all(|answer| answer.status == 201));
+    finishes_as(&ana, &whole).await;
+}
