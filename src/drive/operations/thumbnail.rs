@@ -9,7 +9,7 @@ use onggi_services::drive::actor::Actor;
 use onggi_services::drive::name;
 use onggi_services::drive::revisions::StoredFile;
 use onggi_services::drive::shares::ShareError;
-use onggi_services::drive::thumbnails::{ThumbnailError, Wanted};
+use onggi_services::drive::thumbnails::{EDITION, ThumbnailError, Wanted};
 use onggi_web::error_json::ErrorJson;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -99,7 +99,8 @@ async fn answer(api: &DriveApi, actor: &Actor, file: &StoredFile, uri: &Uri, hea
     };
     let thumbnails = api.thumbnails().ok_or(ThumbnailError::Impossible("the server makes none"))?;
     let (entry, revision) = (&file.entry, &file.revision);
-    let tag = format!("\"{:x}-{:x}-{}-{edge}\"", entry.record.id.0, revision.rev, hex::encode(revision.etag.md5));
+    let tag =
+        format!("\"{:x}-{:x}-{}-{edge}-{EDITION}\"", entry.record.id.0, revision.rev, hex::encode(revision.etag.md5));
     let for_caches = ([(ETAG, tag.as_str())], [(CACHE_CONTROL, ASK_AGAIN)]);
     if request::text(headers, IF_NONE_MATCH.as_str()).is_some_and(|known| known.contains(&tag)) {
         return Ok((StatusCode::NOT_MODIFIED, for_caches, ()).into_response());

@@ -3,6 +3,7 @@
 //! caller proves that with the `StoredFile`.
 //! Invariant: the bytes that a thumbnail is made of are not written to a disk, and the thumbnail only encrypted.
 
+mod colours;
 pub mod maker;
 pub mod on_disk;
 
@@ -37,6 +38,8 @@ use crate::drive::revisions::StoredFile;
 use crate::drive::thumbnails::maker::Source;
 use crate::drive::thumbnails::on_disk::OnDisk;
 
+/// Rises when the same file gets a better thumbnail, so that disks and browsers drop those that they keep.
+pub const EDITION: u32 = 2;
 /// Limit for pictures and PDFs, which are held in memory whole.
 const SOURCE_BYTES_MAX: u64 = 128 << 20;
 /// Of a video only the beginning is read, and the end, where many have their index.

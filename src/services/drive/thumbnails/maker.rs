@@ -18,6 +18,8 @@ use landlock::{
 };
 use rustix::process::{Resource, Rlimit, getrlimit, nice, setrlimit};
 
+use crate::drive::thumbnails::colours::{Profile, shrunk};
+
 /// The first argument of the process. The source, the edge and the path of a program follow.
 pub(super) const COMMAND: &str = "make-thumbnail";
 /// The variable of the environment that lowers the limit on memory, in bytes.
@@ -30,8 +32,6 @@ const PIXELS_MAX: u64 = 120_000_000;
 const MEMORY_BYTES_MAX: u64 = 1 << 30;
 const PROCESSOR_SECONDS_MAX: u64 = 20;
 const JPEG_QUALITY: u8 = 80;
-/// A larger colour profile would outweigh the thumbnail.
-const PROFILE_BYTES_MAX: usize = 16 << 10;
 /// What programs may read: their libraries and fonts.
 const SYSTEM: [&str; 14] = [
     "/bin",
@@ -174,13 +174,15 @@ fn of_picture(bytes: &[u8], edge: u32) -> Result<Vec<u8>> {
     let (width, height) = decoder.dimensions();
     ensure!(u64::from(width) * u64::from(height) <= PIXELS_MAX, "the picture has too many pixels");
     let orientation = decoder.orientation().unwrap_or(Orientation::NoTransforms);
-    // The pixels become RGB, so a profile for other colours would be wrong.
-    let fits = |profile: &Vec<u8>| profile.len() <= PROFILE_BYTES_MAX && profile.get(16..20) == Some(b"RGB ");
-    let profile = decoder.icc_profile().ok().flatten().filter(fits);
-    let mut picture = DynamicImage::from_decoder(decoder)?;
-    if width.max(height) > edge {
-        picture = picture.thumbnail(edge, edge);
-    }
+    let profile = decoder.icc_profile().ok().flatten().map(Profile).or_else(|| Profile::of_tiff(bytes));
+    let picture = match profile.as_ref().and_then(|profile| profile.of_inks(bytes, edge)) {
+        Some(picture) => picture,
+        None => shrunk(DynamicImage::from_decoder(decoder)?, edge),
+    };
+    let (mut picture, profile) = match profile {
+        Some(profile) => profile.applied(picture),
+        None => (picture, None),
+    };
     picture.apply_orientation(orientation);
     let mut made = Vec::new();
     let with_alpha = picture.has_alpha().then(|| picture.to_rgba8());

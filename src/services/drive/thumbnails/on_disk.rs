@@ -21,6 +21,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::BoxError;
 use crate::drive::revisions::StoredFile;
+use crate::drive::thumbnails::EDITION;
 use crate::drive::thumbnails::maker::Source;
 use crate::drive::{DriveService, space};
 
@@ -82,7 +83,7 @@ impl Original {
 fn names(file: &StoredFile, source: Source, edge: u32) -> (String, String) {
     let (tree, entry, revision) = (file.tree.0, file.entry.record.id, &file.revision);
     let name = format!("{:x}-{:x}-{:x}-{:x}-{edge}", tree.owner.0, tree.bucket.0, entry.0, revision.rev);
-    (name.clone(), format!("{name} {} {}", source.name(), hex::encode(revision.etag.md5)))
+    (name.clone(), format!("{name} {} {} {EDITION}", source.name(), hex::encode(revision.etag.md5)))
 }
 
 impl OnDisk {
