@@ -27,7 +27,7 @@ use onggi_services::{BoxError, BucketName, Principal, Services};
 use crate::auth::body::BodyIntegrity;
 use crate::auth::{AuthOptions, Authenticator, SignedRequest, body_of_anonymous, secret_of, session_token};
 use crate::bucket::logging::RequestFacts;
-use crate::bucket::website::SiteRequest;
+use crate::bucket::website::{Reading, SiteRequest};
 use crate::bucket::{cors, website};
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::headers::{hoisted, remove_unset, require_text};
@@ -205,7 +205,9 @@ impl S3Api {
             return cors::answer_preflight(&self.services, &self.options, &target, headers).await;
         }
         let configuration = self.services.buckets.website(&bucket).await?;
-        let read = |method: Method, key: String| self.read_as_anybody(&bucket, method, key, headers, info).boxed();
+        let read = |method: Method, key: String, reading: Reading| {
+            self.read_as_anybody(&bucket, method, key, reading, headers, info).boxed()
+        };
         let mut reply = site.answer(&configuration, read).await?;
         if headers.contains_key(ORIGIN) {
             reply
@@ -221,14 +223,14 @@ impl S3Api {
         bucket: &BucketName,
         method: Method,
         key: String,
+        reading: Reading,
         headers: &HeaderMap,
         info: &RequestInfo,
     ) -> Result<Reply> {
         router::target::check_key(&key)?;
         let mut request = http::Request::new(http_body_util::Empty::new().map_err(|never| match never {}).boxed());
-        for name in
-            [RANGE, IF_RANGE, IF_MATCH, IF_NONE_MATCH, IF_MODIFIED_SINCE, IF_UNMODIFIED_SINCE, REFERER, USER_AGENT]
-        {
+        let conditions = [RANGE, IF_RANGE, IF_MATCH, IF_NONE_MATCH, IF_MODIFIED_SINCE, IF_UNMODIFIED_SINCE];
+        for name in conditions.into_iter().filter(|_| reading == Reading::AsAsked).chain([REFERER, USER_AGENT]) {
             if let Some(value) = headers.get(&name) {
                 request.headers_mut().insert(name, value.clone());
             }

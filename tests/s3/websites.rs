@@ -11,10 +11,15 @@ use crate::support::{client, code, test_bucket};
 
 /// Returns the status, the `Location` and the body.
 async fn visit(host: &str, path: &str) -> (u16, String, String) {
+    visit_with(host, path, "Accept: */*").await
+}
+
+async fn visit_with(host: &str, path: &str, header: &str) -> (u16, String, String) {
     let mut stream = connect().await;
     // The signature is not looked at: nobody is known to a website.
-    let request =
-        format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nAuthorization: nonsense\r\nConnection: close\r\n\r\n");
+    let request = format!(
+        "GET {path} HTTP/1.1\r\nHost: {host}\r\nAuthorization: nonsense\r\n{header}\r\nConnection: close\r\n\r\n"
+    );
     stream.write_all(request.as_bytes()).await.unwrap();
     let answer = rest(&mut stream).await;
     let (head, body) = answer.split_once("\r\n\r\n").unwrap();
@@ -72,6 +77,12 @@ async fn a_bucket_is_a_website() {
     // Whoever may list the bucket may know what is missing.
     client.put_bucket_acl().bucket(&bucket).acl("public-read".into()).send().await.unwrap();
     assert_eq!(visit(&host, "/none").await, (404, String::new(), "<error.html>".to_owned()));
+    for header in ["Range: bytes=2-3", "Range: bytes=1000-", "If-None-Match: *", "If-Match: \"other\""] {
+        let lost = (404, String::new(), "<error.html>".to_owned());
+        assert_eq!(visit_with(&host, "/none", header).await, lost, "{header}");
+        assert_eq!(visit_with(&host, "/a%20b", header).await, moved(302, "/a%20b/"), "{header}");
+    }
+    assert_eq!(visit_with(&host, "/page.html", "Range: bytes=1-4").await, (206, String::new(), "page".to_owned()));
     client.delete_object().bucket(&bucket).key("error.html").send().await.unwrap();
     let (status, _, page) = visit(&host, "/none").await;
     assert!(status == 404 && page.contains("<li>Code: NoSuchKey</li>"), "{status} {page}");

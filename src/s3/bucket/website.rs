@@ -256,12 +256,20 @@ pub struct SiteRequest<'a> {
     pub key: &'a str,
 }
 
+/// Whether the conditions and the range of a request count. They are about the object that it names, and no other
+/// (RFC 9110 §13.2.1, §14.2).
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Reading {
+    AsAsked,
+    Whole,
+}
+
 impl SiteRequest<'_> {
     /// Answers with what `read` returns for a key: the reply to an anonymous GetObject or HeadObject.
     pub async fn answer<'r>(
         &self,
         website: &[u8],
-        read: impl Fn(Method, String) -> BoxFuture<'r, Result<Reply>>,
+        read: impl Fn(Method, String, Reading) -> BoxFuture<'r, Result<Reply>>,
     ) -> Result<Reply> {
         if !matches!(*self.method, Method::GET | Method::HEAD) {
             return Err(S3Error::new(ErrorCode::MethodNotAllowed).header(ALLOW, HeaderValue::from_static("GET, HEAD")));
@@ -283,12 +291,12 @@ impl SiteRequest<'_> {
         }
         let is_folder = self.key.is_empty() || self.key.ends_with('/');
         let key = if is_folder { format!("{}{index}", self.key) } else { self.key.to_owned() };
-        let error = match read(self.method.clone(), key.clone()).await {
+        let error = match read(self.method.clone(), key.clone(), Reading::AsAsked).await {
             Ok(reply) => return Ok(moved(reply)),
             Err(error) => error,
         };
         let is_missing = matches!(error.code, ErrorCode::NoSuchKey | ErrorCode::AccessDenied);
-        if is_missing && !is_folder && read(Method::HEAD, format!("{key}/{index}")).await.is_ok() {
+        if is_missing && !is_folder && read(Method::HEAD, format!("{key}/{index}"), Reading::Whole).await.is_ok() {
             return Ok(redirect(StatusCode::FOUND, &Place::default().url(self, &format!("{key}/"))));
         }
         let status = error.code.status();
@@ -296,9 +304,10 @@ impl SiteRequest<'_> {
             return Ok(reply);
         }
         if let Some(page) = error_page.filter(|_| status.is_client_error())
-            && let Ok(mut reply) = read(self.method.clone(), page).await
+            && let Ok(mut reply) = read(self.method.clone(), page, Reading::Whole).await
         {
             *reply.status_mut() = status;
+            reply.headers_mut().extend(error.headers);
             return Ok(reply);
         }
         Err(error)
