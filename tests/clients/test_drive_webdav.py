@@ -254,7 +254,7 @@ def test_conditions_and_checksums_hold(dav):
     assert dav.status("MOVE", "/f/g", Destination=f"{dav.url}/F") == 403, "it would delete its source"
     assert dav.status("MOVE", "/a", Destination=f"{dav.url}/A") == 201
     assert [entry["name"] for entry in dav.drive.call("list", path="/")["entries"]] == ["A", "f"]
-    assert dav.status("PROPFIND", "/", Depth="infinity") == 403
+    assert "/f/g/</d:href>" in dav.ask("PROPFIND", "/", Depth="infinity").text
 
 
 def test_a_lock_and_a_property_survive_a_restart_and_the_lock_ends_by_itself(tmp_path):

@@ -20,6 +20,7 @@ mod members;
 mod mounts;
 mod office;
 mod parallel;
+mod phone_apps;
 mod presigned;
 mod resumable;
 mod rewind;

@@ -3,14 +3,19 @@
 //! Invariant: 404 means that the entry does not exist, and a listing is whole or breaks off: sync clients delete what
 //! they do not find.
 
+mod below;
 mod chunks;
+mod destination;
 mod document;
 mod entries;
 mod listing;
 mod locks;
 mod mounts;
 mod nextcloud;
+mod previews;
 mod properties;
+mod query;
+mod search;
 mod shares;
 mod trash;
 mod upload;
@@ -26,6 +31,8 @@ use axum::routing::{any, options};
 use http::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode, Uri};
+use onggi_base::http::host_of;
+use onggi_base::http::timestamp::parse_http_date;
 use onggi_base::http::xml_writer::XmlWriter;
 use onggi_base::observability::access;
 use onggi_cluster::metadata::outcome::Refusal;
@@ -44,7 +51,8 @@ use crate::compat::webdav::mounts::{Home, Index, Mount, Mounts, Spot};
 use crate::error::{DriveError, Result};
 use crate::router::DriveApi;
 
-const METHODS: &str = "OPTIONS, GET, HEAD, PUT, DELETE, MKCOL, COPY, MOVE, PROPFIND, PROPPATCH, LOCK, UNLOCK";
+const METHODS: &str =
+    "OPTIONS, GET, HEAD, PUT, DELETE, MKCOL, COPY, MOVE, PROPFIND, PROPPATCH, LOCK, UNLOCK, REPORT, SEARCH";
 /// To store a record that others change at the same time.
 const ATTEMPTS_MAX: usize = 20;
 const XML: HeaderValue = HeaderValue::from_static("application/xml; charset=utf-8");
@@ -59,7 +67,8 @@ pub fn router() -> Router<DriveApi> {
 
 /// Returns whether a path belongs here, for the access log and metrics.
 pub fn owns(path: &str) -> bool {
-    ["/remote.php/", "/ocs/", "/status.php", "/index.php/204"].iter().any(|prefix| path.starts_with(prefix))
+    let prefixes = ["/remote.php/", "/ocs/", "/status.php", "/index.php/204", "/index.php/core/", "/index.php/apps/"];
+    prefixes.iter().any(|prefix| path.starts_with(prefix))
 }
 
 /// What an address names.
@@ -98,14 +107,13 @@ async fn answer(State(api): State<DriveApi>, request: Request) -> Response {
     }
     let answered = async {
         let user = actor(&api, &head).await?;
-        let mounts = Mounts { api: &api, user: &user };
-        Asked { drive: api.drive(), mounts, head: &head, actor: user.clone(), mount: None }.run(body).await
+        Asked::new(&api, &head, &user).run(body).await
     };
     Box::pin(answered).await.unwrap_or_else(failure)
 }
 
 fn abilities() -> Response {
-    ([("dav", "1, 2"), ("ms-author-via", "DAV"), ("allow", METHODS)]).into_response()
+    ([("dav", "1, 2"), ("ms-author-via", "DAV"), ("dasl", "<DAV:basicsearch>"), ("allow", METHODS)]).into_response()
 }
 
 /// The cookie of the web page does not count: no page needs it here.
@@ -198,9 +206,16 @@ impl Place {
     }
 }
 
-impl Asked<'_> {
+impl<'a> Asked<'a> {
+    fn new(api: &'a DriveApi, head: &'a Parts, user: &'a Actor) -> Self {
+        Self { drive: api.drive(), mounts: Mounts { api, user }, head, actor: user.clone(), mount: None }
+    }
+
     async fn run(&self, body: Body) -> Result<Response> {
         let method = self.head.method.as_str();
+        if ["SEARCH", "REPORT"].contains(&method) {
+            return search::answer(self, body).await;
+        }
         let is_of_one_name = |error: &DriveError| {
             let rule = error.fields.get("rule").and_then(|rule| rule.as_str());
             rule.is_some_and(|rule| ![NameRule::PathTooLong.code(), NameRule::TooDeep.code()].contains(&rule))
@@ -306,11 +321,15 @@ impl Asked<'_> {
         }
     }
 
-    /// The host is not compared, because a proxy may have changed that of the request.
     fn destination_place(&self) -> Result<Place> {
         let address =
             self.header("destination").ok_or_else(|| DriveError::invalid("the header Destination is missing"))?;
+        let (host, headers) = (host_of(&self.head.uri, &self.head.headers), &self.head.headers);
         let path = match address.parse::<Uri>() {
+            Ok(uri) if !destination::is_here(&uri, host, headers) => {
+                let message = "the destination is on another server, or a proxy does not pass on the header Host";
+                return Err(DriveError::new(StatusCode::BAD_GATEWAY, "other_server", message));
+            }
             Ok(uri) if uri.query().is_none() && !address.contains('#') => uri.path().to_owned(),
             _ => return Err(DriveError::invalid("the header Destination is no percent-encoded address")),
         };
@@ -322,8 +341,22 @@ impl Asked<'_> {
         }
     }
 
-    /// Checks If-Match and If-None-Match against what is there.
+    /// Returns the seconds of If-Unmodified-Since. It does not count beside If-Match, or if it is no date (RFC 9110 §13.1.4).
+    fn unmodified_since(&self) -> Option<u64> {
+        self.header("if-unmodified-since").filter(|_| self.header("if-match").is_none()).and_then(parse_http_date)
+    }
+
+    /// `modified_ms` is the time that clients are told.
+    fn check_unmodified(&self, modified_ms: u64) -> Result<()> {
+        match self.unmodified_since().is_none_or(|since| modified_ms / 1000 <= since) {
+            true => Ok(()),
+            false => Err(precondition_failed("it was changed after the date in If-Unmodified-Since")),
+        }
+    }
+
+    /// Checks If-Match, If-None-Match and If-Unmodified-Since against what is there.
     fn check_tags(&self, standing: Option<&Entry>) -> Result<()> {
+        standing.map_or(Ok(()), |entry| self.check_unmodified(properties::modified_ms(entry)))?;
         let names_it = |tags: &str| standing.is_some_and(|entry| tags == "*" || properties::is_among(entry, tags));
         match self.header("if-match").is_none_or(names_it) && !self.header("if-none-match").is_some_and(names_it) {
             true => Ok(()),

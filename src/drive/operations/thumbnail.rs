@@ -97,6 +97,17 @@ async fn answer(api: &DriveApi, actor: &Actor, file: &StoredFile, uri: &Uri, hea
         Some("large") => 2048,
         Some(_) => return Err(DriveError::invalid("`size` must be `small` or `large`")),
     };
+    of_edge(api, actor, file, edge, headers).await
+}
+
+/// `edge` is the length of the longer side, at most.
+pub async fn of_edge(
+    api: &DriveApi,
+    actor: &Actor,
+    file: &StoredFile,
+    edge: u32,
+    headers: &HeaderMap,
+) -> Result<Response> {
     let thumbnails = api.thumbnails().ok_or(ThumbnailError::Impossible("the server makes none"))?;
     let (entry, revision) = (&file.entry, &file.revision);
     let tag =

@@ -95,6 +95,6 @@ fn is_star(property: &DavProperty) -> bool {
     (property.namespace.as_str(), property.name.as_str()) == STAR
 }
 
-fn has_star(record: &DavRecord) -> bool {
-    record.properties.iter().any(|property| is_star(property) && property.content == "1")
+pub fn has_star(record: &DavRecord) -> bool {
+    record.properties.iter().any(|property| is_star(property) && ["1", "true"].contains(&property.content.trim()))
 }

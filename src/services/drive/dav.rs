@@ -90,6 +90,20 @@ impl DriveService {
         found.await?.ok_or(Error::Refused(Refusal::NoSuchEntry))
     }
 
+    /// Returns those of the entries that the actor can see, each with what WebDAV clients have stored with it.
+    pub async fn entries_with_dav(&self, actor: &Actor, entries: Vec<EntryId>) -> Result<Vec<(Entry, DavRecord)>> {
+        self.read_within(actor, move |view, reach| {
+            let mut found = Vec::with_capacity(entries.len());
+            for &id in &entries {
+                if let Some(entry) = reach.find(view, &At::Entry(id))? {
+                    found.push((entry, dav::dav(view, reach.tree, id)?));
+                }
+            }
+            Ok(found)
+        })
+        .await
+    }
+
     /// Stores a record that `dav` returned and the caller changed. Returns `false` if somebody else was faster.
     pub async fn set_dav(&self, actor: &Actor, entry: EntryId, read: DavRecord) -> Result<bool> {
         self.check_editor_of(actor, entry).await?;

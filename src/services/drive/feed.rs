@@ -74,9 +74,15 @@ impl DriveService {
         self.go_on(actor, Position { stage, ..begin }, limit).await
     }
 
-    /// Returns a folder and the pages of what is directly in it, all of one state. Unlike `list`,
+    /// Returns a folder and the pages of what is in it, all of one state. Unlike `list`,
     /// this leaves out nothing that changes meanwhile. The records of WebDAV are empty unless `with_dav` is set.
-    pub async fn children(&self, actor: &Actor, folder: EntryId, with_dav: bool) -> Result<(Entry, ChildrenPages)> {
+    pub async fn children(
+        &self,
+        actor: &Actor,
+        folder: EntryId,
+        recursive: bool,
+        with_dav: bool,
+    ) -> Result<(Entry, ChildrenPages)> {
         let (tree, member) = (self.read_within(actor, |_, reach| Ok(reach.tree)).await?, actor.member.clone());
         let moment = self.metadata.hold(actor.principal.owner_key()).await?;
         let found = moment.read(move |view| {
@@ -88,7 +94,7 @@ impl DriveService {
         let path = top.path.trim_end_matches('/').to_owned();
         let limit = tree::query::limit_below(&path, CHILDREN_PAGE);
         let read = move |view: &dyn MetadataView, after| {
-            let walk = Walk { folder, prefix: String::new(), recursive: false, after, unchanged_since: None, limit };
+            let walk = Walk { folder, prefix: String::new(), recursive, after, unchanged_since: None, limit };
             let (page, mut entries) = (tree::query::walk(view, tree, &walk)?, Vec::new());
             for walked in page.entries {
                 let stored = if with_dav { dav::dav(view, tree, walked.record.id)? } else { DavRecord::default() };

@@ -125,6 +125,22 @@ pub struct Wanted<'a> {
     pub edge: u32,
 }
 
+/// Which files get a thumbnail, unless they are damaged. The default is none.
+#[derive(Clone, Copy, Default)]
+pub struct Offer([Option<Source>; 4]);
+
+impl Offer {
+    pub fn of_this_machine() -> Self {
+        let can_make = |source: &Source| source.program().is_none_or(|program| installed(program).is_some());
+        Self([Source::Picture, Source::Heif, Source::Pdf, Source::Video].map(|source| Some(source).filter(can_make)))
+    }
+
+    pub fn has(self, media_type: &str, bytes: u64) -> bool {
+        let fits = |source: &Source| bytes > 0 && (*source == Source::Video || bytes <= SOURCE_BYTES_MAX);
+        Source::of(media_type).filter(fits).is_some_and(|source| self.0.contains(&Some(source)))
+    }
+}
+
 impl Thumbnails {
     pub fn new(jobs: NonZeroUsize, kept_bytes: u64) -> Self {
         let items = usize::try_from(kept_bytes / USUAL_BYTES).unwrap_or(usize::MAX).max(1);

@@ -238,6 +238,51 @@ async fn locks_bind_owner_and_members_and_tell_nothing_of_the_rest() {
 }
 
 #[tokio::test]
+async fn an_infinite_depth_goes_into_shares() {
+    let node = Node::start(&[]);
+    let (ana, ben) = (Dav::of(&node, "ana").await, Dav::of(&node, "ben").await);
+    ana.has(&["/in/sub/a", "/secret"]).await;
+    ana.share("/in", "ben", "viewer").await;
+    ben.has(&["/own/deep/b"]).await;
+    let names = async |path: &str, headers: &[(&str, &str)]| {
+        let answer = ben.with(&format!("PROPFIND {path}"), headers, "").await;
+        let names = answer.text().split("<d:displayname>").skip(1).map(|rest| rest.split('<').next().unwrap());
+        names.collect::<Vec<_>>().join(",")
+    };
+    let infinity = [("depth", "infinity")];
+    assert_eq!(names("/", &infinity).await, ",Shared with me,ana,in,sub,a,own,deep,b");
+    assert_eq!(names("~", &infinity).await, "ana,in,sub,a");
+    assert_eq!(names("~/in/sub", &infinity).await, "sub,a");
+    assert_eq!(names("/own", &[]).await, "own,deep,b");
+}
+
+#[tokio::test]
+async fn a_date_or_another_server_stops_a_change() {
+    let node = Node::start(&[]);
+    let ana = Dav::of(&node, "ana").await;
+    assert_eq!(ana.with("PUT /a", &[("x-oc-mtime", "1000000000")], "first").await.status, 201);
+    assert_eq!([ana.status("MKCOL @uploads/t").await, ana.status("PUT @uploads/t/1").await], [201; 2]);
+    let before = [("if-unmodified-since", "Sun, 09 Sep 2001 01:46:39 GMT")];
+    for (line, body) in [
+        ("PUT /a", "second"),
+        ("DELETE /a", ""),
+        ("MOVE /a /b", ""),
+        ("COPY /a /b", ""),
+        ("LOCK /a", LOCK),
+        ("PROPPATCH /a", r#"<propertyupdate xmlns="DAV:"/>"#),
+        ("MOVE @uploads/t/.file /a", ""),
+    ] {
+        assert_eq!(ana.with(line, &before, body).await.status, 412, "{line}");
+    }
+    let (elsewhere, here) =
+        (format!("https://other.example{}", ana.url("/b")), format!("{}{}", node.web, ana.url("/b")));
+    assert_eq!(ana.with("MOVE /a", &[("destination", elsewhere.as_str())], "").await.status, 502);
+    let in_time = [("if-unmodified-since", "Sun, 09 Sep 2001 01:46:40 GMT"), ("destination", here.as_str())];
+    assert_eq!(ana.with("MOVE /a", &in_time, "").await.status, 201);
+    assert_eq!(ana.client.get("/b").await.body, "first");
+}
+
+#[tokio::test]
 async fn chunks_and_moves_respect_the_owner() {
     let node = Node::start(&[]);
     let (ana, ben) = (Dav::of(&node, "ana").await, Dav::of(&node, "ben").await);

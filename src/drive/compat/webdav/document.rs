@@ -29,9 +29,21 @@ pub struct Node {
 impl Node {
     /// `root`: its name in the namespace of WebDAV.
     pub fn parse(document: &[u8], root: &str) -> Result<Self> {
-        let text = std::str::from_utf8(document).ok().filter(|text| text.len() <= BYTES_MAX);
-        let node = text.and_then(|text| read(text.trim_start_matches('\u{feff}'))).filter(|node| node.is(root));
+        let node = Self::parse_any(document).filter(|node| node.is(root));
         node.ok_or_else(|| DriveError::invalid(format!("the body is no well-formed `{root}` in UTF-8 of up to 64 KiB")))
+    }
+
+    pub fn parse_any(document: &[u8]) -> Option<Self> {
+        let text = std::str::from_utf8(document).ok().filter(|text| text.len() <= BYTES_MAX)?;
+        read(text.trim_start_matches('\u{feff}'))
+    }
+
+    pub fn text(&self) -> String {
+        self.texts.concat()
+    }
+
+    pub fn has_attribute(&self, name: &str, value: &str) -> bool {
+        self.attributes.contains(&format!(" {name}=\"{value}\""))
     }
 
     pub fn is(&self, name: &str) -> bool {

@@ -171,6 +171,7 @@ impl Asked<'_> {
     pub(super) fn names_a_state(&self) -> bool {
         let mut conditions = self.lists().into_iter().flatten().flat_map(|list| list.conditions);
         self.header("if-match").is_some()
+            || self.unmodified_since().is_some()
             || conditions.any(|(must_hold, condition)| must_hold && condition.starts_with('['))
     }
 
@@ -264,6 +265,8 @@ pub async fn lock(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> 
     let (document, text, key) = (request::document(body).await?, name::path_text(&path), lock_path(&path));
     let wanted = asked.header("timeout").and_then(|all| all.split(',').next()?.strip_prefix("Second-")?.parse().ok());
     let expires_ms = unix_ms(SystemTime::now()) + wanted.unwrap_or(SECONDS_MAX).clamp(1, SECONDS_MAX) * 1000;
+    let standing = asked.entry(&path).await?;
+    asked.check_tags(standing.as_ref())?;
     if document.trim_ascii().is_empty() {
         let renew = |locks: &mut Locks| {
             let own = asked.own(&locks.seen);
@@ -283,7 +286,7 @@ pub async fn lock(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> 
         owner: info.child("owner").map(Node::content).unwrap_or_default(),
         expires_ms,
     };
-    let is_missing = asked.entry(&path).await?.is_none();
+    let is_missing = standing.is_none();
     asked.check_locks(&path, is_missing.then_some((&path, Touch::Replace)).as_slice()).await?;
     if is_missing {
         let target = upload::target(asked, path, None, (false, true)).await?;

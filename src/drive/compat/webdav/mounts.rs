@@ -111,6 +111,16 @@ impl Home {
         place << ENTRY_BITS | entry.record.id.0
     }
 
+    /// Returns the entry with this `fileid`, if that is of this home.
+    pub fn entry_of(&self, id: u64) -> Option<EntryId> {
+        let is_here = match self {
+            Self::Own => id >> ENTRY_BITS == 0,
+            Self::Index => false,
+            Self::Shared(mount) => id >> ENTRY_BITS == mount.number(),
+        };
+        is_here.then_some(EntryId(id % (1 << ENTRY_BITS)))
+    }
+
     /// Stays through moves, so that clients move their copy too.
     pub fn id(&self, user: UserId, entry: &Entry) -> String {
         let id = format!("{:08}og{:x}", self.file_id(entry), user.0);

@@ -9,7 +9,7 @@ use http::StatusCode;
 use serde_json::{Value, json};
 
 use crate::compat::webdav::properties::UNLIMITED;
-use crate::compat::webdav::{actor, failure, shares};
+use crate::compat::webdav::{actor, failure, previews, shares};
 use crate::error::{DriveError, Result};
 use crate::router::DriveApi;
 
@@ -22,6 +22,10 @@ pub fn router() -> Router<DriveApi> {
         .route("/ocs/{version}/cloud/{what}", get(ocs))
         // Without this answer, apps for phones take the network for one that wants a sign-in, and upload nothing.
         .route("/index.php/204", get(async || StatusCode::NO_CONTENT))
+        .route("/index.php/core/preview", get(previews::answer))
+        .route("/index.php/core/preview.png", get(previews::answer))
+        .route(&format!("{}{{*rest}}", previews::BY_PATH), get(previews::answer))
+        .route(previews::IN_TRASH, get(previews::answer))
         .route("/ocs/{version}/apps/files_sharing/api/v1/shares", any(shares::answer))
         .route("/ocs/{version}/apps/files_sharing/api/v1/shares/{number}", any(shares::answer))
         .route("/ocs/{version}/apps/files_sharing/api/v1/sharees", get(shares::answer))

@@ -1,10 +1,11 @@
 //! PROPFIND and PROPPATCH: the properties of WebDAV and of Nextcloud, which are computed, and those that clients store.
 
 use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
-use futures::stream::TryChunksError;
+use futures::stream::{BoxStream, TryChunksError};
 use futures::{StreamExt, TryStreamExt, stream};
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
@@ -15,10 +16,13 @@ use onggi_cluster::metadata::limits::DAV_PROPERTIES_BYTES;
 use onggi_cluster::metadata::tree::dav::{DavLock, DavProperty, DavRecord};
 use onggi_cluster::metadata::tree::{EntryKind, RevisionRecord, TreePath};
 use onggi_services::Error;
-use onggi_services::drive::activity::STAR;
+use onggi_services::drive::activity::{STAR, has_star};
 use onggi_services::drive::entries::Entry;
+use onggi_services::drive::feed::ChildrenPages;
+use onggi_services::drive::thumbnails::Offer;
 use onggi_web::html::escaped;
 
+use crate::compat::webdav::below::{self, LISTED_MAX, Top};
 use crate::compat::webdav::document::{DAV, Node};
 use crate::compat::webdav::locks::{self, Touch};
 use crate::compat::webdav::mounts::{Home, Index};
@@ -32,8 +36,11 @@ pub const OWNCLOUD: &str = "http://owncloud.org/ns";
 pub const NEXTCLOUD: &str = "http://nextcloud.org/ns";
 /// Clients cannot store properties in these namespaces.
 const COMPUTED: [&str; 3] = [DAV, OWNCLOUD, NEXTCLOUD];
-pub const BEGIN: &str =
-    r#"<?xml version="1.0" encoding="UTF-8"?><d:multistatus xmlns:d="DAV:" xmlns:oc="http://owncloud.org/ns">"#;
+/// The app for iOS finds properties by these prefixes, and not by their namespaces.
+pub const BEGIN: &str = concat!(
+    r#"<?xml version="1.0" encoding="UTF-8"?><d:multistatus xmlns:d="DAV:" xmlns:oc="http://owncloud.org/ns""#,
+    r#" xmlns:nc="http://nextcloud.org/ns">"#
+);
 pub const END: &str = "</d:multistatus>";
 /// Of the names in one request together, which are repeated for each entry.
 const NAMES_BYTES_MAX: usize = 8 << 10;
@@ -57,7 +64,7 @@ pub const UNLIMITED: i64 = -3;
 pub type Name = (String, String);
 
 /// How a request wants its entries.
-struct Answer {
+pub struct Answer {
     base: String,
     user: UserId,
     user_name: String,
@@ -69,6 +76,9 @@ struct Answer {
     /// Of all that others share. Sync clients show the size of the root as what they are about to download.
     shared_bytes: u64,
     locks: Vec<DavLock>,
+    /// Whether these are the locks of the user's own drive, which say nothing about shares.
+    has_own_locks: bool,
+    previews: Offer,
     with_links: HashSet<EntryId>,
     with_members: HashSet<EntryId>,
 }
@@ -117,8 +127,12 @@ pub async fn wanted(body: Body) -> Result<(Option<Vec<Name>>, bool)> {
     let document = request::document(body).await?;
     let asked_for = (!document.trim_ascii().is_empty()).then(|| Node::parse(&document, "propfind")).transpose()?;
     let has_values = asked_for.as_ref().is_none_or(|asked_for| asked_for.child("propname").is_none());
-    let names = asked_for.as_ref().and_then(|asked_for| asked_for.child("prop"));
-    Ok((names.map(|prop| distinct_names(prop.children.iter())).transpose()?, has_values))
+    Ok((asked_for.as_ref().map_or(Ok(None), names_in)?, has_values))
+}
+
+/// Returns the names in the `prop` of an element.
+pub fn names_in(parent: &Node) -> Result<Option<Vec<Name>>> {
+    parent.child("prop").map(|prop| distinct_names(prop.children.iter())).transpose()
 }
 
 /// Only these clients know `UNLIMITED`. GNOME would show it as 18 exabytes.
@@ -127,46 +141,100 @@ fn is_of_nextcloud(asked: &Asked<'_>) -> bool {
     ["mirall", "nextcloud", "owncloud"].iter().any(|name| agent.contains(name))
 }
 
-fn is_deep(asked: &Asked<'_>) -> Result<bool> {
-    match asked.header("depth") {
-        Some("0") => Ok(false),
-        Some("1") => Ok(true),
-        _ => Err(DriveError::new(StatusCode::FORBIDDEN, FINITE_DEPTH, "Depth must be 0 or 1")),
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Depth {
+    Zero,
+    One,
+    Infinity,
+}
+
+fn depth(asked: &Asked<'_>) -> Result<Depth> {
+    match asked.header("depth").map(str::to_ascii_lowercase).as_deref() {
+        Some("0") => Ok(Depth::Zero),
+        Some("1") => Ok(Depth::One),
+        Some("infinity") | None => Ok(Depth::Infinity),
+        Some(_) => Err(DriveError::invalid("Depth must be 0, 1 or infinity")),
     }
 }
 
+/// Checks the entries below a request with `Depth: infinity`.
+fn check_count(own: u64, shares: &[Top]) -> Result<()> {
+    let count = own + shares.iter().map(|top| below::count(&top.entry)).sum::<u64>();
+    let message = format!("Depth: infinity lists up to {LISTED_MAX} entries, and here are {count}: use Depth: 1");
+    if count <= LISTED_MAX { Ok(()) } else { Err(DriveError::new(StatusCode::FORBIDDEN, FINITE_DEPTH, message)) }
+}
+
+type Texts = BoxStream<'static, onggi_services::Result<String>>;
+
 pub async fn find(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) -> Result<Response> {
-    let (mut answer, mut entry) = (Answer::new(asked, base, body).await?, asked.existing(&path).await?);
-    let (is_deep, home) = (entry.record.is_folder() && is_deep(asked)?, asked.home());
-    let wants_stored = answer.names.as_ref().is_none_or(|names| names.iter().any(|name| !is_computed(name, &home)));
+    let (mut answer, mut entry) = (Answer::new(asked, base, wanted(body).await?).await?, asked.existing(&path).await?);
+    let (depth, home) = (if entry.record.is_folder() { depth(asked)? } else { Depth::Zero }, asked.home());
+    let wants_stored = answer.wants_stored(&home);
     let stored =
         if wants_stored { asked.drive.dav(&asked.actor, entry.record.id).await? } else { DavRecord::default() };
     let index = if path.is_empty() && asked.mount.is_none() { asked.mounts.index().await? } else { None };
     answer.shared_bytes = index.as_ref().map_or(0, |index| index.entry.record.totals().bytes);
-    if !is_deep {
+    if depth == Depth::Zero {
         index.iter().for_each(|index| index.add_to(&mut entry));
         return Ok(multistatus(format!("{BEGIN}{}{END}", answer.of(&entry, &home, &stored)).into()));
     }
-    let (mut folder, pages) = asked.drive.children(&asked.actor, entry.record.id, wants_stored).await?;
+    let (answer, recursive) = (Arc::new(answer), depth == Depth::Infinity);
+    let (mut folder, pages) = asked.drive.children(&asked.actor, entry.record.id, recursive, wants_stored).await?;
+    let shares = if recursive && index.is_some() { Top::shares(asked.mounts, "/").await? } else { Vec::new() };
+    if recursive {
+        check_count(below::count(&folder), &shares)?;
+    }
     index.iter().for_each(|index| index.add_to(&mut folder));
-    let index = index.map(|index| answer.of(&index.entry, &Home::Index, &DavRecord::default())).unwrap_or_default();
-    let first = format!("{BEGIN}{}{index}", answer.of(&folder, &home, &stored));
+    let mut parts = vec![text(answer.of(&folder, &home, &stored))];
+    if let Some(index) = &index {
+        parts.push(of_index(asked, &answer, index, if recursive { depth } else { Depth::Zero }, shares));
+    }
+    parts.push(of_pages(answer, home, pages));
+    Ok(streamed(parts))
+}
+
+pub async fn find_in_index(asked: &Asked<'_>, base: &str, index: &Index, body: Body) -> Result<Response> {
+    let (answer, depth) = (Arc::new(Answer::new(asked, base, wanted(body).await?).await?), depth(asked)?);
+    let shares =
+        if depth == Depth::Infinity { Top::shares(asked.mounts, &index.entry.path).await? } else { Vec::new() };
+    check_count(0, &shares)?;
+    Ok(streamed(vec![of_index(asked, &answer, index, depth, shares)]))
+}
+
+/// `shares` are all below it, if the depth is infinity. They are listed without their locks and stored properties, which
+/// are in the trees of others.
+fn of_index(asked: &Asked<'_>, answer: &Arc<Answer>, index: &Index, depth: Depth, shares: Vec<Top>) -> Texts {
+    let mut rows = vec![(index.entry.clone(), Home::Index)];
+    let is_listed = |home: &Home| depth == Depth::One || depth == Depth::Infinity && matches!(home, Home::Index);
+    rows.extend(index.members.iter().filter(|(_, home)| is_listed(home)).cloned());
+    rows.extend(shares.iter().map(|top| (top.entry.clone(), top.home.clone())));
+    let own = answer.clone();
+    let rows = stream::iter(rows).map(move |(entry, home)| Ok(own.of(&entry, &home, &DavRecord::default())));
+    let mut parts: Vec<Texts> = vec![rows.boxed()];
+    for top in shares {
+        let pages = top.pages(asked.drive, true, answer.wants_stored(&top.home));
+        parts.push(of_pages(answer.clone(), top.home, pages));
+    }
+    stream::iter(parts).flatten().boxed()
+}
+
+fn of_pages(answer: Arc<Answer>, home: Home, pages: ChildrenPages) -> Texts {
     // A few entries at a time: with many locks, the text of one is long.
     let entries = pages.map_ok(|page| stream::iter(page).map(Ok)).try_flatten().try_chunks(ENTRIES_AT_ONCE);
     let pages = entries.map_err(|failed: TryChunksError<_, Error>| failed.1);
-    let pages = pages
-        .map_ok(move |page| page.iter().map(|(entry, stored)| answer.of(entry, &home, stored)).collect::<String>());
-    Ok(multistatus(Body::from_stream(stream::iter([Ok(first)]).chain(pages).chain(stream::iter([Ok(END.into())])))))
+    pages
+        .map_ok(move |page| page.iter().map(|(entry, stored)| answer.of(entry, &home, stored)).collect::<String>())
+        .boxed()
 }
 
-/// The shares in it are listed without their locks and stored properties, which are in the trees of others.
-pub async fn find_in_index(asked: &Asked<'_>, base: &str, index: &Index, body: Body) -> Result<Response> {
-    let answer = Answer { locks: Vec::new(), ..Answer::new(asked, base, body).await? };
-    let members = if is_deep(asked)? { index.members.clone() } else { Vec::new() };
-    let rows = [(index.entry.clone(), Home::Index)].into_iter().chain(members);
-    let rows = rows.map(move |(entry, home)| answer.of(&entry, &home, &DavRecord::default()));
-    let document = [BEGIN.to_owned()].into_iter().chain(rows).chain([END.to_owned()]);
-    Ok(multistatus(Body::from_stream(stream::iter(document.map(Ok::<_, Error>)))))
+fn text(text: String) -> Texts {
+    stream::iter([Ok(text)]).boxed()
+}
+
+fn streamed(mut parts: Vec<Texts>) -> Response {
+    parts.insert(0, text(BEGIN.to_owned()));
+    parts.push(text(END.to_owned()));
+    multistatus(Body::from_stream(stream::iter(parts).flatten()))
 }
 
 /// A favourite is stored, and is the star of the web page. It is the owner's: members neither see nor set it.
@@ -267,13 +335,14 @@ pub fn element((space, name): &Name, content: &str) -> String {
     match space.as_str() {
         DAV => format!("<d:{name}>{content}</d:{name}>"),
         OWNCLOUD => format!("<oc:{name}>{content}</oc:{name}>"),
+        NEXTCLOUD => format!("<nc:{name}>{content}</nc:{name}>"),
         _ => format!("<{name} xmlns=\"{}\">{content}</{name}>", escaped(space)),
     }
 }
 
 impl Answer {
-    async fn new(asked: &Asked<'_>, base: &str, body: Body) -> Result<Self> {
-        let ((names, has_values), user) = (wanted(body).await?, asked.mounts.user);
+    pub(super) async fn new(asked: &Asked<'_>, base: &str, wanted: (Option<Vec<Name>>, bool)) -> Result<Self> {
+        let ((names, has_values), user) = (wanted, asked.mounts.user);
         let is_named = |wanted: &str| names.iter().flatten().any(|(_, name)| name == wanted);
         let available_bytes = match user.principal.quota_bytes {
             Some(quota) if is_named("quota-available-bytes") => {
@@ -286,6 +355,7 @@ impl Answer {
             true => (asked.drive.entries_with_links(user).await?, asked.drive.all_members(user).await?),
             false => Default::default(),
         };
+        let previews = if is_named("has-preview") { asked.previews() } else { Offer::default() };
         let with_members = members.into_iter().map(|(entry, _)| entry).collect();
         let (base, user, user_name) = (base.to_owned(), user.principal.user, user.principal.name.clone());
         Ok(Self {
@@ -297,14 +367,23 @@ impl Answer {
             available_bytes,
             shared_bytes: 0,
             locks,
+            has_own_locks: asked.mount.is_none(),
+            previews,
             with_links,
             with_members,
         })
     }
 
-    fn of(&self, entry: &Entry, home: &Home, stored: &DavRecord) -> String {
-        let stored =
-            stored.properties.iter().map(|one| ((one.namespace.clone(), one.name.clone()), one.content.clone()));
+    fn wants_stored(&self, home: &Home) -> bool {
+        self.names.as_ref().is_none_or(|names| names.iter().any(|name| !is_computed(name, home)))
+    }
+
+    pub fn of(&self, entry: &Entry, home: &Home, stored: &DavRecord) -> String {
+        let content = |one: &DavProperty| match (one.namespace.as_str(), one.name.as_str()) == STAR {
+            true => u8::from(has_star(stored)).to_string(),
+            false => one.content.clone(),
+        };
+        let stored = stored.properties.iter().map(|one| ((one.namespace.clone(), one.name.clone()), content(one)));
         let stored: Vec<(Name, String)> = stored.filter(|(name, _)| !is_computed(name, home)).collect();
         let usual = || {
             let computed = USUAL.into_iter().map(|name| (DAV.to_owned(), name.to_owned()));
@@ -345,6 +424,7 @@ impl Answer {
             }
             (DAV, "supportedlock" | "lockdiscovery", _) if matches!(home, Home::Index) => String::new(),
             (DAV, "supportedlock", _) => locks::SUPPORTED.into(),
+            (DAV, "lockdiscovery", _) if self.has_own_locks && !is_own => String::new(),
             (DAV, "lockdiscovery", _) => locks::discovery(&self.locks, &self.base, home, &entry.path),
             (DAV, "getetag", _) => etag(entry),
             (DAV, "getlastmodified", _) => http_date(modified_ms(entry)),
@@ -355,6 +435,13 @@ impl Answer {
             (OWNCLOUD, "fileid", _) => home.file_id(entry).to_string(),
             (OWNCLOUD, "permissions", _) => home.permissions(entry),
             (NEXTCLOUD, "mount-type", _) if matches!(home, Home::Shared(_)) => "shared".into(),
+            (NEXTCLOUD, "has-preview", Some(head)) => {
+                let media_type = file_metadata::media_type(head.headers.content_type.as_deref(), own_name);
+                self.previews.has(media_type, bytes).to_string()
+            }
+            (NEXTCLOUD, "has-preview", None) => "false".into(),
+            (NEXTCLOUD, "creation_time", _) => (entry.record.created_ms / 1000).to_string(),
+            (NEXTCLOUD, "upload_time", Some(head)) => (head.modified_ms / 1000).to_string(),
             (OWNCLOUD, "checksums", _) => format!("<oc:checksum>{}</oc:checksum>", checksum(entry)?),
             (OWNCLOUD, "owner-id" | "owner-display-name", _) => escaped(match home {
                 Home::Shared(mount) => &mount.shared.owner,
@@ -362,5 +449,17 @@ impl Answer {
             }),
             _ => return None,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_deep_listing_has_a_limit() {
+        assert!(check_count(LISTED_MAX, &[]).is_ok());
+        let refused = check_count(LISTED_MAX + 1, &[]).unwrap_err();
+        assert_eq!((refused.status, refused.code), (StatusCode::FORBIDDEN, FINITE_DEPTH));
     }
 }

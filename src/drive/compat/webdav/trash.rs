@@ -13,6 +13,7 @@ use onggi_cluster::metadata::tree::query::Walked;
 use onggi_cluster::metadata::tree::{EntryKind, EntryName, TrashRecord};
 use onggi_services::Error;
 use onggi_services::drive::name;
+use onggi_services::drive::thumbnails::Offer;
 use onggi_services::drive::whole_folder::FixedFile;
 use onggi_web::html::escaped;
 
@@ -44,8 +45,14 @@ pub async fn answer(asked: &Asked<'_>, names: &[String], body: Body) -> Result<R
             drive.inside_trashed(actor, item(asked, name).await?, path.ok_or_else(gone)?).await?
         }
     };
+    if ["MOVE", "DELETE"].contains(&method) {
+        asked.check_unmodified(item.trashed_ms)?;
+    }
     match method {
-        "PROPFIND" => listing::answer(asked, body, row(String::new(), &item), rows_inside(asked, item.clone())).await,
+        "PROPFIND" => {
+            listing::answer(asked, body, row(String::new(), &item, asked.previews()), rows_inside(asked, item.clone()))
+                .await
+        }
         "GET" | "HEAD" => get(asked, &item).await,
         "MOVE" => restore(asked, &item).await,
         "DELETE" => Ok(drive.purge(actor, item.seq).await.map(|()| StatusCode::NO_CONTENT.into_response())?),
@@ -68,11 +75,11 @@ async fn item(asked: &Asked<'_>, name: &str) -> Result<TrashRecord> {
 }
 
 fn rows(asked: &Asked<'_>) -> BoxStream<'static, onggi_services::Result<Row>> {
-    let start = (asked.drive.clone(), asked.actor.clone(), None);
-    let pages = stream::try_unfold(start, |(drive, actor, before)| async move {
+    let (start, previews) = ((asked.drive.clone(), asked.actor.clone(), None), asked.previews());
+    let pages = stream::try_unfold(start, move |(drive, actor, before)| async move {
         let items = drive.trash(&actor, before, PAGE).await?;
         let Some(last) = items.last().map(|item| item.seq) else { return Ok::<_, Error>(None) };
-        let rows = items.iter().filter(|item| !item.purging).map(|item| row(name_of(item), item)).collect();
+        let rows = items.iter().filter(|item| !item.purging).map(|item| row(name_of(item), item, previews)).collect();
         Ok(Some((listing::all(rows), (drive, actor, Some(last)))))
     });
     pages.try_flatten().boxed()
@@ -80,13 +87,18 @@ fn rows(asked: &Asked<'_>) -> BoxStream<'static, onggi_services::Result<Row>> {
 
 fn rows_inside(asked: &Asked<'_>, item: TrashRecord) -> BoxStream<'static, onggi_services::Result<Row>> {
     let first = item.entry.is_folder().then(|| (asked.drive.clone(), asked.actor.clone(), item, None));
-    let pages = stream::try_unfold(first, |next| async move {
+    let previews = asked.previews();
+    let pages = stream::try_unfold(first, move |next| async move {
         let Some((drive, actor, item, after)) = next else { return Ok::<_, Error>(None) };
         let page = drive.trashed_children(&actor, &item, after).await?;
         let inside = |Walked { path: name, record }| {
             let (path, own_name) =
                 (format!("{}/{name}", item.path), EntryName { key: name::folded(&name), name: name.clone() });
-            row(name, &TrashRecord { parent: item.entry.id, name: own_name, path, entry: record, ..item.clone() })
+            row(
+                name,
+                &TrashRecord { parent: item.entry.id, name: own_name, path, entry: record, ..item.clone() },
+                previews,
+            )
         };
         let rows = page.entries.into_iter().map(inside).collect();
         Ok(Some((listing::all(rows), page.next.map(|after| (drive, actor, item, Some(after))))))
@@ -94,14 +106,18 @@ fn rows_inside(asked: &Asked<'_>, item: TrashRecord) -> BoxStream<'static, onggi
     pages.try_flatten().boxed()
 }
 
-fn row(name: String, item: &TrashRecord) -> Row {
+fn row(name: String, item: &TrashRecord, previews: Offer) -> Row {
     let (own_name, place) = (name_text(&item.name.name), name_text(item.path.trim_start_matches('/')));
     let row = match &item.entry.kind {
         EntryKind::Folder(folder) => Row::folder(name).with(OWNCLOUD, "size", folder.totals.bytes),
         EntryKind::File(file) => {
             let media_type = media_type(file.head.headers.content_type.as_deref(), &item.name.name);
             let row = Row::file(name, file.head.bytes).with(OWNCLOUD, "size", file.head.bytes);
-            row.with(DAV, "getcontenttype", escaped(media_type))
+            row.with(DAV, "getcontenttype", escaped(media_type)).with(
+                NEXTCLOUD,
+                "has-preview",
+                previews.has(media_type, file.head.bytes),
+            )
         }
     };
     row.with(DAV, "getlastmodified", http_date(item.trashed_ms))

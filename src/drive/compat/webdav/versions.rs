@@ -41,6 +41,9 @@ pub async fn answer(asked: &Asked<'_>, file: &str, version: Option<&str>, body: 
     };
     let (_, revision) =
         named.find(|(name, _)| name == version).ok_or_else(|| DriveError::not_found("there is no such version"))?;
+    if ["MOVE", "DELETE"].contains(&method) {
+        asked.check_unmodified(revision.modified_ms)?;
+    }
     match method {
         "PROPFIND" => listing::answer(asked, body, row(String::new(), &revision, path), listing::all(Vec::new())).await,
         "GET" | "HEAD" => {

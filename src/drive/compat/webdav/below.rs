@@ -1,0 +1,51 @@
+//! What lies below an address at any depth, in the user's drive and in the shares that are mounted there.
+//! Owns: how many entries one request may walk through.
+//! Invariant: they are read page by page, each tree in one state, so the memory of a walk does not grow with it.
+
+use futures::{StreamExt, TryStreamExt, stream};
+use onggi_services::drive::DriveService;
+use onggi_services::drive::actor::Actor;
+use onggi_services::drive::entries::Entry;
+use onggi_services::drive::feed::ChildrenPages;
+
+use crate::compat::webdav::mounts::{Home, Mounts};
+use crate::error::Result;
+
+/// Of a PROPFIND with `Depth: infinity`, whose answer has a few hundred bytes for each.
+pub const LISTED_MAX: u64 = 100_000;
+pub const SEARCHED_MAX: u64 = 1_000_000;
+
+/// Where a walk begins.
+pub struct Top {
+    pub actor: Actor,
+    pub home: Home,
+    pub entry: Entry,
+}
+
+impl Top {
+    /// Returns the shares below a path of WebDAV.
+    pub async fn shares(mounts: Mounts<'_>, path: &str) -> Result<Vec<Self>> {
+        let (folder, mut tops) = (format!("{}/", path.trim_end_matches('/')), Vec::new());
+        for mount in mounts.all().await? {
+            if mount.path.starts_with(&folder) {
+                let (actor, entry) = (mount.shared.actor.clone(), mount.shared.top.clone());
+                tops.push(Self { actor, home: Home::Shared(mount), entry });
+            }
+        }
+        Ok(tops)
+    }
+
+    /// Reads nothing before it is polled.
+    pub fn pages(&self, drive: &DriveService, recursive: bool, with_dav: bool) -> ChildrenPages {
+        if !self.entry.record.is_folder() {
+            return stream::empty().boxed();
+        }
+        let (drive, actor, folder) = (drive.clone(), self.actor.clone(), self.entry.record.id);
+        let opened = async move { drive.children(&actor, folder, recursive, with_dav).await.map(|(_, pages)| pages) };
+        stream::once(opened).try_flatten().boxed()
+    }
+}
+
+pub fn count(entry: &Entry) -> u64 {
+    entry.record.folder().map_or(1, |folder| folder.totals.files + folder.totals.folders)
+}

@@ -1,0 +1,97 @@
+//! Thumbnails at the addresses of Nextcloud's previews.
+//! A preview shows the whole picture, and its longer side is the next power of two: the apps crop and scale it.
+//! Invariant: every request finds the file as a download with WebDAV would.
+
+use axum::extract::{Request, State};
+use axum::response::Response;
+use http::StatusCode;
+use http::request::Parts;
+use onggi_cluster::metadata::tree::command::At;
+use onggi_services::drive::name;
+use onggi_services::drive::thumbnails::Offer;
+use percent_encoding::percent_decode_str;
+use serde::Deserialize;
+
+use crate::compat::webdav::{Asked, actor, failure};
+use crate::error::{DriveError, Result};
+use crate::operations::thumbnail;
+use crate::request;
+use crate::router::DriveApi;
+
+/// `WIDTH/HEIGHT/PATH` follows.
+pub const BY_PATH: &str = "/index.php/apps/files/api/v1/thumbnail/";
+pub const IN_TRASH: &str = "/index.php/apps/files_trashbin/preview";
+const EDGE_MIN: u32 = 64;
+const EDGE_MAX: u32 = 2048;
+
+#[derive(Deserialize)]
+struct Preview {
+    #[serde(rename = "fileId")]
+    file_id: Option<String>,
+    file: Option<String>,
+    /// -1 leaves a side open.
+    x: Option<f64>,
+    y: Option<f64>,
+}
+
+impl Preview {
+    fn of(head: &Parts) -> Result<Self> {
+        let Some(rest) = head.uri.path().strip_prefix(BY_PATH) else { return request::query(&head.uri) };
+        let rest =
+            percent_decode_str(rest).decode_utf8().map_err(|_| DriveError::invalid("the address is not UTF-8"))?;
+        let mut parts = rest.splitn(3, '/');
+        match (parts.next().map(str::parse::<f64>), parts.next().map(str::parse::<f64>), parts.next()) {
+            (Some(Ok(x)), Some(Ok(y)), Some(path)) => {
+                Ok(Self { file_id: None, file: Some(path.to_owned()), x: Some(x), y: Some(y) })
+            }
+            _ => Err(DriveError::invalid("the address must end with WIDTH/HEIGHT/PATH")),
+        }
+    }
+
+    fn edge(&self) -> u32 {
+        let longer = self.x.unwrap_or(0.0).max(self.y.unwrap_or(0.0));
+        (longer as u32).clamp(EDGE_MIN, EDGE_MAX).next_power_of_two()
+    }
+}
+
+impl Asked<'_> {
+    pub(super) fn previews(&self) -> Offer {
+        self.mounts.api.thumbnails().map_or_else(Offer::default, |_| Offer::of_this_machine())
+    }
+}
+
+pub async fn answer(State(api): State<DriveApi>, request: Request) -> Response {
+    let head = request.into_parts().0;
+    Box::pin(preview(&api, &head)).await.unwrap_or_else(|error| match error.code {
+        // The apps take only this status for "there is none".
+        "no_thumbnail" => failure(DriveError { status: StatusCode::NOT_FOUND, ..error }),
+        _ => failure(error),
+    })
+}
+
+async fn preview(api: &DriveApi, head: &Parts) -> Result<Response> {
+    let user = actor(api, head).await?;
+    let (asked, preview) = (Asked::new(api, head, &user), Preview::of(head)?);
+    let missing = || DriveError::not_found("there is no such file");
+    let (there, at) = match (&preview.file_id, &preview.file) {
+        (Some(id), _) => {
+            // The app for Android sends `oc:id`, which begins with the number.
+            let number = id.split(|c: char| !c.is_ascii_digit()).next().and_then(|digits| digits.parse::<u64>().ok());
+            let (mount, entry) = asked.mounts.of_file_id(number.ok_or_else(missing)?).await?;
+            (asked.within(mount), At::Entry(entry))
+        }
+        (None, Some(path)) => {
+            let path = name::tree_path(&format!("/{}", path.trim_start_matches('/')))?;
+            let (there, path) = asked.at(path).await?.ok_or_else(missing)?;
+            (there, At::Path(path))
+        }
+        (None, None) => return Err(DriveError::invalid("a preview needs `fileId` or `file`")),
+    };
+    // A file in the trash is only found with its revision.
+    let rev = match head.uri.path() == IN_TRASH {
+        true => Some(api.drive().revisions(&there.actor, at.clone(), None, 1).await?.of.head.rev),
+        false => None,
+    };
+    let file = api.drive().file(&there.actor, at, rev).await?;
+    thumbnail::of_edge(api, &there.actor, &file, preview.edge(), &head.headers).await
+}
