@@ -1,17 +1,18 @@
 //! Uploads in named chunks, which arrive in any order and may be sent again (Nextcloud's).
 //! Owns: the names of chunks, their order, and how they become a file.
 //! The session is a log: each chunk is a new part, and the last part of a name counts. While the names ascend, the log is
-//! the file, and its running hash goes on. Once the hash has fewer bytes than the session, the file must be a copy.
+//! the file, and its running hash goes on. Otherwise the file is a copy. A deleted chunk has a tombstone as its last part.
 //! A part has its name in the field of its MD5, which sequential sessions do not use.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use onggi_cluster::id::UploadId;
 use onggi_cluster::metadata::outcome::{EntryChanged, Refusal};
-use onggi_cluster::metadata::tree::{SessionKind, SessionRecord};
+use onggi_cluster::metadata::tree::SessionKind;
 use onggi_cluster::metadata::upload::{self, NewPart};
 use onggi_storage_engine::format::Record as _;
 
@@ -32,6 +33,10 @@ const ATTEMPTS_MAX: usize = 200;
 /// The first byte of a name that is stored as text. Other names begin with their number of digits.
 const TEXT: u8 = 0xff;
 const DIGITS_MAX: usize = 32;
+/// The bit of the first byte that differs between a name and its tombstone.
+const TOMBSTONE: u8 = 0x40;
+/// For all bytes at once. Clients that count from 0 continue after it, and so do those that name chunks by their offset.
+pub const UNNAMED: &str = "0000000000000000";
 
 /// A number, two numbers with a hyphen between them, or a text of up to 15 bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +46,8 @@ pub struct Chunk {
     pub name: ChunkName,
     /// Where its bytes are in the session.
     pub range: Range<u64>,
+    /// How many parts of older releases it includes, whose own names are lost.
+    unnamed_parts: u64,
 }
 
 impl ChunkName {
@@ -77,6 +84,27 @@ impl ChunkName {
         numbers.map(digits).collect::<Vec<_>>().join("-")
     }
 
+    pub fn is_before(self, other: Self) -> bool {
+        self.order() < other.order()
+    }
+
+    /// Returns the number, or FIRST and LAST.
+    fn numbers(self) -> Option<(u64, Option<u64>)> {
+        let both = u128::from_be_bytes(self.0);
+        let (first, last) = ((both >> 64) as u64, both as u64);
+        (self.0[0] != TEXT).then_some((first % (1 << 56), (last > 0).then_some(last % (1 << 56))))
+    }
+
+    fn is_tombstone(self) -> bool {
+        (TOMBSTONE..TEXT).contains(&self.0[0])
+    }
+
+    /// Turns a name into its tombstone, and back.
+    fn toggled(mut self) -> Self {
+        self.0[0] ^= TOMBSTONE;
+        self
+    }
+
     /// Sorts as in Nextcloud, where digits count as numbers: 9 comes before 10, and 01 is 1.
     fn order(self) -> Vec<u8> {
         let (text, mut key) = (self.text(), Vec::new());
@@ -98,9 +126,9 @@ impl DriveService {
             return Err(Error::Refused(Refusal::SessionClosed));
         }
         let hash = running_hash(&record)?;
-        let is_in_order = hash.bytes() == record.received;
+        let is_in_order = hash.bytes() == record.received && !name.is_tombstone();
         let last = self.parts_after(actor, record.session, record.parts.saturating_sub(1), 1).await?.pop();
-        let follows = is_in_order && last.is_none_or(|(last, _)| last.order() < name.order());
+        let follows = is_in_order && last.is_none_or(|(last, _)| last.is_before(name));
         let mut writer = self.metadata.blob_writer(&self.data, actor.principal.owner_key(), false, None).await?;
         let mut running = BodyHash::new(if follows { hash } else { ContentHash::default() });
         while let Some(piece) = pieces.next().await {
@@ -128,33 +156,32 @@ impl DriveService {
 
     /// Returns the chunks as they were last sent, in the order of their names.
     pub async fn chunks(&self, actor: &Actor, session: &Session) -> Result<Vec<Chunk>> {
-        let (mut chunks, mut after, mut end) = (BTreeMap::<Vec<u8>, Chunk>::new(), 0, 0);
-        let mut before = ChunkName::parse("0000000000000000");
-        while after < session.record.parts {
-            let limit = PARTS_PAGE.min(usize::from(session.record.parts - after));
-            let parts = self.parts_after(actor, session.record.session, after, limit).await?;
+        let mut log = Log::new(session.details.path.is_some());
+        while log.parts < session.record.parts {
+            let limit = PARTS_PAGE.min(usize::from(session.record.parts - log.parts));
+            let parts = self.parts_after(actor, session.record.session, log.parts, limit).await?;
             if parts.is_empty() {
                 return Err(Error::Refused(Refusal::NoSuchSession));
             }
             for (stored, bytes) in parts {
-                let mut range = end..end + bytes;
-                (after, end) = (after + 1, range.end);
-                // Older releases took chunks only in order. Clients that name a destination count them from 1, and the
-                // others continue after any chunk.
-                let name = match (stored == ChunkName::NONE, &session.details.path) {
-                    (false, _) => Some(stored),
-                    (true, Some(_)) => ChunkName::parse(&format!("{after:05}")),
-                    (true, None) => {
-                        let continued = before.and_then(|name| chunks.get(&name.order()));
-                        range.start = continued.map_or(range.start, |chunk| chunk.range.start);
-                        before
-                    }
-                };
-                chunks.extend(name.map(|name| (name.order(), Chunk { name, range })));
-                before = name;
+                log.push(stored, bytes).map_err(Error::Refused)?;
             }
         }
-        Ok(chunks.into_values().collect())
+        Ok(log.chunks.into_values().collect())
+    }
+
+    /// Returns `false` if there is no such chunk. Its bytes are freed when the session ends.
+    pub async fn delete_chunk(&self, actor: &Actor, session: &Session, name: ChunkName) -> Result<bool> {
+        let order = name.order();
+        if session.record.finished.is_some() {
+            return Err(Error::Refused(Refusal::SessionClosed));
+        }
+        if !self.chunks(actor, session).await?.iter().any(|chunk| chunk.name.order() == order) {
+            return Ok(false);
+        }
+        // A part without bytes would not be stored.
+        let byte: Pieces = stream::iter([Ok::<_, BoxError>(Bytes::from_static(b"-"))]).boxed();
+        self.put_chunk(actor, session, name.toggled(), byte).await.map(|()| true)
     }
 
     /// Makes a file of the chunks that `from` has sent. Returns it, and the finished session of `to`. If that is another
@@ -167,10 +194,17 @@ impl DriveService {
     ) -> Result<(EntryChanged, UploadId)> {
         let record = &session.record;
         let is_one_tree = from.principal.user == to.principal.user;
-        if is_one_tree && from.member == to.member && is_the_file(record)? {
+        let chunks = self.chunks(from, session).await?;
+        if claims.bytes.is_none() {
+            check_names(&chunks).map_err(Error::Refused)?;
+        }
+        let is_in_place = is_the_log(&chunks, record.received)
+            && running_hash(record)?.bytes() == record.received
+            && record.bytes.is_none_or(|bytes| bytes == record.received);
+        if is_one_tree && from.member == to.member && is_in_place {
             return Ok((self.finish_session(to, session, target, claims).await?, record.session));
         }
-        let ranges: Vec<Range<u64>> = self.chunks(from, session).await?.into_iter().map(|chunk| chunk.range).collect();
+        let ranges: Vec<Range<u64>> = chunks.into_iter().map(|chunk| chunk.range).collect();
         let bytes: u64 = ranges.iter().map(|range| range.end - range.start).sum();
         if let Some(expected) = claims.bytes.filter(|expected| *expected != bytes) {
             return Err(Error::BodyIncomplete { expected, received: bytes });
@@ -179,14 +213,18 @@ impl DriveService {
         let (mut to, freed) = (to.clone(), if is_one_tree { record.received + record.reserved } else { 0 });
         to.principal.quota_bytes = to.principal.quota_bytes.map(|quota| quota.saturating_add(freed));
         let pieces = self.read_chunks(from, session, ranges).await?;
-        let new = NewSession { details: SessionDetails::default(), kind: SessionKind::Sequential, bytes: Some(bytes) };
+        let details = SessionDetails { path: session.details.path.clone(), ..SessionDetails::default() };
+        let new = NewSession { details, kind: SessionKind::Sequential, bytes: Some(bytes) };
         let copy = self.create_session(&to, new).await?;
         let copied = async {
             let empty = self.session(&to, copy).await?;
             if let Some(error) = self.append(&to, &empty, Piece::new(0, None, pieces)).await?.broke_off {
                 return Err(of_source(error));
             }
-            self.finish_session(&to, &self.session(&to, copy).await?, target, claims).await
+            let full = self.session(&to, copy).await?;
+            claims.check(&running_hash(&full.record)?.finish())?;
+            self.close_unchanged(from, session).await?;
+            self.finish_session(&to, &full, target, claims).await
         };
         let copied = copied.await;
         if copied.is_err() {
@@ -194,6 +232,19 @@ impl DriveService {
             let _: Result<()> = self.abort_session(&to, copy).await;
         }
         Ok((copied?, copy))
+    }
+
+    /// Refuses if a chunk has arrived since the session was read, because the copy would lack it. Later ones are refused.
+    async fn close_unchanged(&self, actor: &Actor, read: &Session) -> Result<()> {
+        let mut now = self.session(actor, read.record.session).await?;
+        if now.record.parts == read.record.parts && !now.record.closed {
+            self.close_session(actor, &now).await?;
+            now = self.session(actor, read.record.session).await?;
+        }
+        match now.record.parts == read.record.parts {
+            true => Ok(()),
+            false => Err(Error::Refused(Refusal::IncorrectOffset { expected: now.record.received })),
+        }
     }
 
     /// Returns whether the chunk of this name is stored, and has this hash.
@@ -237,9 +288,68 @@ impl DriveService {
     }
 }
 
-fn is_the_file(record: &SessionRecord) -> Result<bool> {
-    let is_as_announced = record.bytes.is_none_or(|bytes| bytes == record.received);
-    Ok(is_as_announced && running_hash(record)?.bytes() == record.received)
+/// The chunks of a session, as far as its parts have been read.
+struct Log {
+    /// Whether the client counts its chunks from 1, as those do that name a destination when they begin.
+    is_counted: bool,
+    chunks: BTreeMap<Vec<u8>, Chunk>,
+    parts: u16,
+    end: u64,
+    /// The chunk of the last part, unless that was a tombstone.
+    last: Option<ChunkName>,
+}
+
+impl Log {
+    fn new(is_counted: bool) -> Self {
+        Self { is_counted, chunks: BTreeMap::new(), parts: 0, end: 0, last: ChunkName::parse(UNNAMED) }
+    }
+
+    fn push(&mut self, stored: ChunkName, bytes: u64) -> Result<(), Refusal> {
+        let mut chunk = Chunk { name: stored, range: self.end..self.end + bytes, unnamed_parts: 0 };
+        (self.parts, self.end) = (self.parts + 1, chunk.range.end);
+        if stored.is_tombstone() {
+            self.chunks.remove(&stored.toggled().order());
+            self.last = None;
+            return Ok(());
+        }
+        // Older releases store no names, and take a chunk only as the next one.
+        if stored == ChunkName::NONE && self.is_counted {
+            chunk.name = ChunkName::parse(&format!("{:05}", self.parts)).ok_or(Refusal::TooManyParts)?;
+        } else if stored == ChunkName::NONE {
+            chunk.name = self.last.ok_or(Refusal::SessionIncomplete { missing_at: chunk.range.start })?;
+            let continued = self.chunks.get(&chunk.name.order());
+            chunk.range.start = continued.map_or(chunk.range.start, |continued| continued.range.start);
+            chunk.unnamed_parts = continued.map_or(0, |continued| continued.unnamed_parts) + 1;
+        }
+        self.last = Some(chunk.name);
+        self.chunks.insert(chunk.name.order(), chunk);
+        Ok(())
+    }
+}
+
+/// Returns whether the parts, in the order of their arrival, are these chunks and nothing else.
+fn is_the_log(chunks: &[Chunk], received: u64) -> bool {
+    chunks.iter().try_fold(0, |end, chunk| (chunk.range.start == end).then_some(chunk.range.end)) == Some(received)
+}
+
+/// Without the file's length, only the names can tell that bytes are missing or there twice. Numbers may have gaps.
+fn check_names(chunks: &[Chunk]) -> Result<(), Refusal> {
+    let (mut end, mut unnamed_up_to) = (0, None::<u64>);
+    for chunk in chunks {
+        let fits = match chunk.name.numbers() {
+            Some((first, Some(_))) => first == end,
+            Some((number, None)) => unnamed_up_to.is_none_or(|last| number > last),
+            None => true,
+        };
+        if !fits {
+            return Err(Refusal::SessionIncomplete { missing_at: end });
+        }
+        if let Some((number, None)) = chunk.name.numbers().filter(|_| chunk.unnamed_parts > 0) {
+            unnamed_up_to = Some(number + chunk.unnamed_parts);
+        }
+        end += chunk.range.end - chunk.range.start;
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -255,6 +365,45 @@ mod tests {
         assert_eq!(ChunkName::parse("001").unwrap().order(), ChunkName::parse("1").unwrap().order());
         for name in ["", ".file", "a name that is too long", "99999999999999999999"] {
             assert_eq!(ChunkName::parse(name), None, "{name}");
+        }
+    }
+
+    /// `parts` have one byte each. `?` is of a release without names, and `!` begins a tombstone.
+    fn file_of(is_counted: bool, parts: &str) -> String {
+        let mut log = Log::new(is_counted);
+        for part in parts.split(' ') {
+            let name = match part.strip_prefix('!') {
+                Some(name) => ChunkName::parse(name).unwrap().toggled(),
+                None if part == "?" => ChunkName::NONE,
+                None => ChunkName::parse(part).unwrap(),
+            };
+            log.push(name, 1).unwrap();
+        }
+        let chunks: Vec<Chunk> = log.chunks.into_values().collect();
+        match check_names(&chunks) {
+            Err(_) => "refused".to_owned(),
+            Ok(()) if is_the_log(&chunks, log.end) => "in place".to_owned(),
+            Ok(()) => chunks.iter().flat_map(|chunk| chunk.range.clone()).map(|part| part.to_string()).collect(),
+        }
+    }
+
+    #[test]
+    fn parts_of_any_release_become_the_right_file_or_none() {
+        for (is_counted, parts, expected) in [
+            (true, "1 5 10", "in place"),
+            (true, "? ? 3", "in place"),
+            (true, "? ? 2 3", "023"),
+            (true, "3 ? 1", "210"),
+            (true, "1 2 3 !2", "02"),
+            (true, "a b !a a", "31"),
+            (false, "? ? 3", "in place"),
+            (false, "? ? 2", "refused"),
+            (false, "1 ? 2", "refused"),
+            (false, "? ? 2-2", "in place"),
+            (false, "? ? 1-1", "refused"),
+            (false, "0-0 2-2", "refused"),
+        ] {
+            assert_eq!(file_of(is_counted, parts), expected, "{parts}");
         }
     }
 }

@@ -62,3 +62,27 @@ async fn chunks_that_come_at_once_need_the_quota_once() {
     assert!(sent.iter().all(|answer| answer.status == 201));
     finishes_as(&ana, &whole).await;
 }
+
+#[tokio::test]
+async fn a_client_that_resumes_gets_rid_of_stale_chunks() {
+    let node = Node::start(&[]);
+    let ana = Client::of(&node, "ana").await;
+    for (method, name, body, status) in [
+        ("MKCOL", "", "", 201),
+        ("PUT", "1", "a", 201),
+        ("PUT", "3", "c", 201),
+        ("DELETE", "2", "", 404),
+        ("DELETE", "3", "", 204),
+        ("DELETE", "3", "", 404),
+        ("PUT", "2", "bc", 201),
+    ] {
+        assert_eq!(ask(&ana, method, name, 3, body.as_bytes()).await.status, status, "{method} {name}");
+    }
+    finishes_as(&ana, b"abc").await;
+
+    assert_eq!(ask(&ana, "MKCOL", "", 3, b"").await.status, 201);
+    assert_eq!(ask(&ana, "PUT", "0", 3, b"x").await.status, 201);
+    let (first, from_the_start) = ("/remote.php/dav/uploads/ana/t/1", [("oc-chunk-offset", "0")]);
+    assert_eq!(ana.send(Method::PUT, first, &from_the_start, Bytes::from_static(b"xyz")).await.status, 201);
+    finishes_as(&ana, b"xyz").await;
+}

@@ -15,7 +15,7 @@ use onggi_services::Error;
 use onggi_services::access::standing;
 use onggi_services::drive::DriveService;
 use onggi_services::drive::actor::Actor;
-use onggi_services::drive::chunks::ChunkName;
+use onggi_services::drive::chunks::{ChunkName, UNNAMED};
 use onggi_services::drive::name::path_text;
 use onggi_services::drive::new_file::FileClaims;
 use onggi_services::drive::session::{NewSession, Session};
@@ -113,8 +113,9 @@ pub async fn answer(asked: &Asked<'_>, transfer: &str, file: Option<&str>, body:
             Ok(StatusCode::NO_CONTENT.into_response())
         }
         ("PUT", Some(name)) => put(asked, transfer, name, body).await,
+        ("DELETE", Some(name)) => delete(asked, transfer, name).await,
         ("MOVE", Some(".file")) => finish(asked, transfer).await,
-        _ => Err(not_allowed("a transfer takes MKCOL, PROPFIND, PUT of chunks, MOVE of .file, and DELETE")),
+        _ => Err(not_allowed("a transfer takes MKCOL, PROPFIND, PUT and DELETE of chunks, MOVE of .file, and DELETE")),
     }
 }
 
@@ -141,7 +142,8 @@ async fn make(asked: &Asked<'_>, transfer: Transfer) -> Result<Response> {
 /// A finished transfer has all its bytes as one chunk.
 async fn chunks(asked: &Asked<'_>, (actor, session): &Open) -> Result<Vec<Row>> {
     if session.finished().is_some() {
-        return Ok(vec![Row::file("00001".to_owned(), session.record.received)]);
+        let name = if session.details.path.is_none() { UNNAMED } else { "00001" };
+        return Ok(vec![Row::file(name.to_owned(), session.record.received)]);
     }
     let chunks = asked.drive.chunks(actor, session).await?;
     Ok(chunks.into_iter().map(|chunk| Row::file(chunk.name.text(), chunk.range.end - chunk.range.start)).collect())
@@ -153,12 +155,32 @@ async fn put(asked: &Asked<'_>, transfer: Transfer, name: &str, body: Body) -> R
     let bytes = request::content_length(&asked.head.headers).filter(|bytes| *bytes > 0);
     let bytes =
         bytes.ok_or_else(|| DriveError::new(StatusCode::LENGTH_REQUIRED, "invalid", "a chunk needs a length"))?;
-    let (actor, session) = transfer.open(asked).await?;
+    let (mut actor, mut session) = transfer.open(asked).await?;
     if session.record.bytes.is_some_and(|total| bytes > total) {
         return Err(Error::Refused(Refusal::SizeMismatch).into());
     }
+    // A desktop client that cannot use the names of the stored chunks begins again, without MKCOL.
+    if asked.header("oc-chunk-offset") == Some("0")
+        && session.record.finished.is_none()
+        && asked.drive.chunks(&actor, &session).await?.first().is_some_and(|first| first.name.is_before(name))
+    {
+        transfer.end(asked, Some(&(actor.clone(), session.clone()))).await?;
+        transfer.begin(asked, &actor, session.details, session.record.bytes).await?;
+        (actor, session) = transfer.open(asked).await?;
+    }
     asked.drive.put_chunk(&actor, &session, name, request::pieces(body)).await?;
     Ok(StatusCode::CREATED.into_response())
+}
+
+/// Desktop clients delete the chunks after a gap before they resume, and send those bytes in chunks of other sizes.
+async fn delete(asked: &Asked<'_>, transfer: Transfer, name: &str) -> Result<Response> {
+    let missing = || DriveError::not_found("there is no such chunk");
+    let (actor, session) = transfer.open(asked).await?;
+    let name = ChunkName::parse(name).ok_or_else(missing)?;
+    match asked.drive.delete_chunk(&actor, &session, name).await? {
+        true => Ok(StatusCode::NO_CONTENT.into_response()),
+        false => Err(missing()),
+    }
 }
 
 async fn finish(asked: &Asked<'_>, transfer: Transfer) -> Result<Response> {
