@@ -30,7 +30,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{any, options};
 use http::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::request::Parts;
-use http::{HeaderValue, Method, StatusCode, Uri};
+use http::{HeaderValue, Method, StatusCode, Uri, Version};
 use onggi_base::http::host_of;
 use onggi_base::http::timestamp::parse_http_date;
 use onggi_base::http::xml_writer::XmlWriter;
@@ -325,8 +325,12 @@ impl<'a> Asked<'a> {
         let address =
             self.header("destination").ok_or_else(|| DriveError::invalid("the header Destination is missing"))?;
         let (host, headers) = (host_of(&self.head.uri, &self.head.headers), &self.head.headers);
+        // By default, nginx replaces Host, adds no header, and speaks HTTP/1.0, as no client of WebDAV does. An upload
+        // has no source that a wrong host could move, so it gets the benefit of the doubt.
+        let assumes_proxy =
+            self.head.version == Version::HTTP_10 || self.head.uri.path().starts_with("/remote.php/dav/uploads/");
         let path = match address.parse::<Uri>() {
-            Ok(uri) if !destination::is_here(&uri, host, headers) => {
+            Ok(uri) if !destination::is_here(&uri, host, headers, assumes_proxy) => {
                 let message = "the destination is on another server, or a proxy does not pass on the header Host";
                 return Err(DriveError::new(StatusCode::BAD_GATEWAY, "other_server", message));
             }

@@ -280,6 +280,9 @@ async fn a_date_or_another_server_stops_a_change() {
     let in_time = [("if-unmodified-since", "Sun, 09 Sep 2001 01:46:40 GMT"), ("destination", here.as_str())];
     assert_eq!(ana.with("MOVE /a", &in_time, "").await.status, 201);
     assert_eq!(ana.client.get("/b").await.body, "first");
+    // Behind a proxy that replaces Host, the destination has a name that the server does not know.
+    let public = format!("https://drive.example{}", ana.url("/c"));
+    assert_eq!(ana.with("MOVE @uploads/t/.file", &[("destination", public.as_str())], "").await.status, 201);
 }
 
 #[tokio::test]

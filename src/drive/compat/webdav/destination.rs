@@ -10,9 +10,10 @@ const OF_PROXIES: [&str; 6] =
     ["forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip"];
 
 /// `host` is that of the request. The headers of proxies need no trust: a client that forges them only fools itself.
-pub fn is_here(destination: &Uri, host: &str, headers: &HeaderMap) -> bool {
+/// `assumes_proxy` is for a request that may have passed a proxy which adds no header.
+pub fn is_here(destination: &Uri, host: &str, headers: &HeaderMap, assumes_proxy: bool) -> bool {
     let Some(there) = destination.authority() else { return true };
-    let is_proxied = OF_PROXIES.iter().any(|name| headers.contains_key(*name));
+    let is_proxied = assumes_proxy || OF_PROXIES.iter().any(|name| headers.contains_key(*name));
     let port = there.port_u16().unwrap_or(if destination.scheme_str() == Some("http") { 80 } else { 443 });
     // Proxies drop or change the port.
     let is_it = |here: &Authority| {
@@ -22,7 +23,7 @@ pub fn is_here(destination: &Uri, host: &str, headers: &HeaderMap) -> bool {
     let forwarded = forwarded_hosts(headers);
     let Ok(host) = host.parse::<Authority>() else { return true };
     // A proxy that puts its own name for this server in place of the client's leaves nothing to compare.
-    let is_inner = host.host().parse::<IpAddr>().is_ok() || !host.host().contains('.');
+    let is_inner = host.host().parse::<IpAddr>().is_ok() || !host.host().contains('.') || host.port().is_some();
     is_it(&host) || forwarded.iter().any(is_it) || is_proxied && forwarded.is_empty() && is_inner
 }
 
@@ -54,13 +55,18 @@ mod tests {
             ("https://b.example/a", "a.example", via, false),
             ("https://a.example/a", "a.example:9001", via, true),
             ("https://a.example/a", "onggi:9001", via, true),
+            ("https://a.example/a", "node1.lan:9001", via, true),
             ("https://a.example/a", "n.example", Some(("forwarded", "for=x;Host=\"a.example:443\"")), true),
             ("https://a.example/a", "n.example", Some(("x-forwarded-host", "a.example, p.example")), true),
             ("https://b.example/a", "onggi:9001", Some(("x-forwarded-host", "a.example")), false),
         ] {
             let header = header.map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
             let headers: HeaderMap = header.into_iter().collect();
-            assert_eq!(is_here(&Uri::from_static(destination), host, &headers), expected, "{destination} at {host}");
+            let is_accepted = is_here(&Uri::from_static(destination), host, &headers, false);
+            assert_eq!(is_accepted, expected, "{destination} at {host}");
+        }
+        for (host, expected) in [("127.0.0.1:9001", true), ("upstream", true), ("b.example", false)] {
+            assert_eq!(is_here(&Uri::from_static("https://a.example/a"), host, &HeaderMap::new(), true), expected);
         }
     }
 }
