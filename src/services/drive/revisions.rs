@@ -8,7 +8,7 @@ use onggi_cluster::metadata::object::Content;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::command::{At, TreeChange};
 use onggi_cluster::metadata::tree::query::as_bucket;
-use onggi_cluster::metadata::tree::{self, EntryKind, RevisionRecord, TreePath};
+use onggi_cluster::metadata::tree::{self, EntryKind, PlaceRecord, RevisionRecord, TreePath};
 use onggi_cluster::metadata::upload;
 use onggi_cluster::metadata::view::MetadataView;
 
@@ -180,6 +180,27 @@ impl DriveService {
             })
             .await?;
         found.map_err(Error::Refused)
+    }
+
+    /// Returns a file of the actor's own tree, also in the trash or in a deleted folder. Its path has only its name.
+    pub async fn file_wherever(&self, actor: &Actor, entry: EntryId) -> Result<StoredFile> {
+        let owner = actor.principal.owner_key();
+        let found = self
+            .read(actor, move |view, space| {
+                let Some((record, place)) = tree::query::wherever(view, space, entry)? else { return Ok(None) };
+                let name = match place {
+                    PlaceRecord::Live { name, .. } => Some(name),
+                    PlaceRecord::Trashed { seq } => tree::query::trash_item(view, space, seq)?.map(|item| item.name),
+                };
+                let Some((name, revision)) = name.zip(record.file().map(|file| file.head.clone())) else {
+                    return Ok(None);
+                };
+                let content = stored_content(view, owner, &revision)?;
+                let entry = Entry { path: format!("/{}", name.name), record };
+                Ok(Some(StoredFile { entry, revision, tree: space, content }))
+            })
+            .await?;
+        found.ok_or(Error::Refused(Refusal::NoSuchEntry))
     }
 
     /// Reads the first piece before it returns, so that errors are known before response headers are sent. Returns

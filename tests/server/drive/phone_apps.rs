@@ -146,3 +146,46 @@ async fn a_preview_needs_the_rights_of_its_file() {
     ana.call("/members/remove", json!({ "path": "/trip", "user": "ben" })).await.ok();
     assert_eq!(get(&ben, &by_id(&shared)).await.status, 404);
 }
+
+#[tokio::test]
+async fn strangers_and_former_members_get_nothing() {
+    let node = Node::start(&[]);
+    let (ana, ben) = ana_and_ben(&node).await;
+    let cy = Client::of(&node, "cy").await;
+    let everything = clause("like", "d:displayname", "%");
+    ana.put("/trip/gone.png", "", &ana.get("/old.png").await.body).await.ok();
+    let own = values(&search(&ana, "ana", &clause("like", "d:displayname", "%.png")).await, "oc:fileid");
+    let shared = values(&search(&ben, "ben", &clause("like", "d:displayname", "%.png")).await, "oc:fileid");
+    assert_eq!(shared.split(',').count(), 2);
+    ana.call("/files/delete", json!({ "path": "/trip/gone.png" })).await.ok();
+    let by_id = async |client: &Client<'_>, route: &str, id: &str| {
+        ask(client, "GET", &format!("/index.php/{route}/preview?fileId={id}"), &[], Vec::new()).await.status
+    };
+    // The trash and the stars are the owner's, even for a member.
+    for id in shared.split(',') {
+        assert_eq!(by_id(&ben, "apps/files_trashbin", id).await, 403);
+    }
+    ana.call("/members/set", json!({ "path": "/trip", "user": "ben", "role": "editor" })).await.ok();
+    let set = "<d:set><d:prop><oc:favorite>1</oc:favorite></d:prop></d:set>";
+    let star = format!("<d:propertyupdate {SPACES}>{set}</d:propertyupdate>");
+    let sea = "/remote.php/dav/files/ben/Shared%20with%20me/ana/trip/Sea.png";
+    let refused = ask(&ben, "PROPPATCH", sea, &[], star.into()).await;
+    assert!(refused.status == 403 && refused.text().contains("favourites"), "{}", refused.text());
+
+    ana.call("/members/remove", json!({ "path": "/trip", "user": "ben" })).await.ok();
+    for (client, name) in [(&ben, "ben"), (&cy, "cy")] {
+        for id in own.split(',').chain(shared.split(',')) {
+            assert_eq!(by_id(client, "core", id).await, 404, "{name} {id}");
+            assert_eq!(by_id(client, "apps/files_trashbin", id).await, 404, "{name} {id}");
+            assert_eq!(values(&search(client, name, &clause("eq", "oc:fileid", id)).await, "d:href"), "");
+        }
+        assert_eq!(values(&search(client, name, &everything).await, "d:href"), "");
+        assert_eq!(search(client, &format!("{name}/Shared with me/ana/trip"), &everything).await.status, 404);
+        assert_eq!(search(client, "ana", &everything).await.status, 403);
+        let by_path = "/index.php/apps/files/api/v1/thumbnail/64/64/Shared%20with%20me/ana/trip/Sea.png";
+        assert_eq!(ask(client, "GET", by_path, &[], Vec::new()).await.status, 404);
+        let root = format!("/remote.php/dav/files/{name}");
+        let listed = ask(client, "PROPFIND", &root, &[("depth", "infinity")], Vec::new()).await;
+        assert_eq!(values(&listed, "d:href"), format!("{root}/"));
+    }
+}

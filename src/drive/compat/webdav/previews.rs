@@ -87,11 +87,9 @@ async fn preview(api: &DriveApi, head: &Parts) -> Result<Response> {
         }
         (None, None) => return Err(DriveError::invalid("a preview needs `fileId` or `file`")),
     };
-    // A file in the trash is only found with its revision.
-    let rev = match head.uri.path() == IN_TRASH {
-        true => Some(api.drive().revisions(&there.actor, at.clone(), None, 1).await?.of.head.rev),
-        false => None,
+    let file = match at {
+        At::Entry(entry) if head.uri.path() == IN_TRASH => api.drive().file_wherever(&there.actor, entry).await?,
+        at => api.drive().file(&there.actor, at, None).await?,
     };
-    let file = api.drive().file(&there.actor, at, rev).await?;
     thumbnail::of_edge(api, &there.actor, &file, preview.edge(), &head.headers).await
 }

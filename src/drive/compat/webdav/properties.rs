@@ -27,7 +27,7 @@ use crate::compat::webdav::document::{DAV, Node};
 use crate::compat::webdav::locks::{self, Touch};
 use crate::compat::webdav::mounts::{Home, Index};
 use crate::compat::webdav::shares::{BY_LINK, WITH_USER};
-use crate::compat::webdav::{ATTEMPTS_MAX, Asked, XML, overloaded};
+use crate::compat::webdav::{ATTEMPTS_MAX, Asked, XML, forbidden, overloaded};
 use crate::error::{DriveError, Result};
 use crate::{file_metadata, request, text_form};
 
@@ -266,6 +266,10 @@ pub async fn patch(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) ->
     }
     let names = distinct_names(changes.iter().map(|(node, _)| *node))?;
     let home = asked.home();
+    // The apps take any 207 for a success, and would show a star that is not stored.
+    if asked.mount.is_some() && matches!(&names[..], [(space, name)] if (space.as_str(), name.as_str()) == STAR) {
+        return Err(forbidden("only your own files can be favourites, not what others share with you"));
+    }
     let is_refused = names.iter().any(|name| is_computed(name, &home));
     let apply = |record: &mut DavRecord| {
         for (node, is_set) in &changes {

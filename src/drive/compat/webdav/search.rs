@@ -6,6 +6,7 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::response::Response;
@@ -17,6 +18,8 @@ use onggi_services::Error;
 use onggi_services::drive::activity::has_star;
 use onggi_services::drive::entries::Entry;
 use onggi_services::drive::{DriveService, name};
+use tokio::task::yield_now;
+use tokio::time::Instant;
 
 use crate::compat::webdav::below::{self, SEARCHED_MAX, Top};
 use crate::compat::webdav::mounts::{Home, Spot};
@@ -30,6 +33,8 @@ const MATCHES_MAX: usize = 20_000;
 /// Admission charges a document four times, which is what two matches take: up to twice the limit are kept.
 const MATCH_BYTES: u64 = 200;
 const ENTRIES_AT_ONCE: usize = 100;
+/// Many patterns on long names cost milliseconds for each entry.
+const WALK_TIME_MAX: Duration = Duration::from_secs(60);
 
 struct Scope {
     /// The address of the drive's root.
@@ -168,6 +173,7 @@ impl Scope {
 impl Matches<'_> {
     async fn walk(&mut self, drive: &DriveService) -> Result<()> {
         let (query, scope) = (self.query, self.scope);
+        let end = Instant::now() + WALK_TIME_MAX;
         let with_dav = query.condition.reads(Field::IsFavourite)
             || query.order.iter().any(|(field, _)| *field == Field::IsFavourite);
         for (at, top) in scope.tops.iter().enumerate() {
@@ -178,7 +184,13 @@ impl Matches<'_> {
             }
             let mut pages = top.pages(drive, query.depth > 1, with_dav);
             while let Some(page) = pages.try_next().await? {
-                page.iter().for_each(|(entry, stored)| self.offer(at, entry, has_star(stored)));
+                for some in page.chunks(ENTRIES_AT_ONCE) {
+                    some.iter().for_each(|(entry, stored)| self.offer(at, entry, has_star(stored)));
+                    if Instant::now() > end {
+                        return Err(too_many("the search takes too long: search a smaller folder".to_owned()));
+                    }
+                    yield_now().await;
+                }
             }
         }
         Ok(())
