@@ -4,6 +4,7 @@
 pub(crate) mod apply;
 pub mod command;
 pub mod dav;
+pub mod helper_files;
 pub mod query;
 pub mod twins;
 
@@ -246,7 +247,7 @@ pub enum ChangeRecord {
 }
 
 /// The last entry that left a place, by a move or into the trash.
-#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[derive(Clone, Debug, PartialEq, Eq, Record)]
 #[record("vacated record")]
 pub struct VacatedRecord {
     pub seq: u64,
@@ -254,6 +255,8 @@ pub struct VacatedRecord {
     pub entry: EntryId,
     pub name: String,
     pub was_folder: bool,
+    #[since(level = 3)]
+    pub by: Option<Author>,
 }
 
 #[derive(Clone, Debug, PartialEq, Field, Record)]

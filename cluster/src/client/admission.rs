@@ -90,6 +90,7 @@ fn of_tree(change: &TreeChange) -> WriteFor {
     match change {
         TreeChange::PutFile(put) => of_content(&put.content),
         TreeChange::Copy { .. } | TreeChange::BeginCopy { .. } | TreeChange::FillCopy { .. } => WriteFor::Naming,
+        TreeChange::Save(save) if !save.is_move => WriteFor::Naming,
         // An append without bytes closes a session that has all of them.
         TreeChange::AppendSession(append) if append.part.content.bytes == 0 => WriteFor::Changing,
         TreeChange::AppendSession(append) => of_content(&append.part.content),

@@ -7,7 +7,7 @@ use crate::object::command::NewContent;
 use crate::outcome::EntryChanged;
 use crate::tree::command::{
     AppendSession, At, Below, Brake, CompleteFile, CreateSession, CreateUpload, FinishSession, LinkUpdate, NewFile,
-    NoteTwins, PutFile, Rewind, RewindCursor, RewindStage, WriteMode,
+    NoteTwins, PutFile, Rewind, RewindCursor, RewindStage, SaveFile, WriteMode,
 };
 use crate::tree::dav::DavRecord;
 use crate::tree::twins::{SideEntry, TwinRecord, UnsettledRecord};
@@ -149,6 +149,10 @@ fn revisions(bed: &mut Bed) {
     let rev = query::revisions(&bed.disk, space(), entry, None, 1).unwrap()[0].rev;
     bed.flat(put("revised"));
     bed.flat(TreeChange::Restore { entry, rev });
+    bed.flat(TreeChange::SetModified { entry, rev, client_modified_ms: 1 });
+    let (from, mode) = (changed(bed.commit(put("revised.tmp"))).entry.id, WriteMode::Overwrite);
+    // It reads the links, up to a limit.
+    bed.linear(TreeChange::Save(SaveFile { from, rev: None, to: path("revised"), mode, is_move: true }));
     bed.flat(TreeChange::MarkRevision { entry, rev, keep: Some(true), label: None });
     bed.flat(TreeChange::RemoveRevision { entry, rev });
     let to_ms = bed.time_ms;

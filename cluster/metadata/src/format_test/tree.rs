@@ -162,6 +162,7 @@ pub(super) fn records() -> Vec<Sample> {
         entry: EntryId(7),
         name: "Ä.txt".to_owned(),
         was_folder: false,
+        by: None,
     };
     let other = RevisionRecord {
         content: Content::Empty,

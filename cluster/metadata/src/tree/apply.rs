@@ -22,11 +22,13 @@ mod copy;
 mod feed;
 mod finish;
 mod link;
+mod litter;
 pub(crate) mod member;
 mod path_limits;
 mod purge;
 mod revision;
 mod rewind;
+mod save;
 mod session;
 mod target;
 mod trash;
@@ -66,6 +68,8 @@ pub(crate) fn change(draft: &mut Draft<'_>, owner: OwnerKey, change: &Change<'_>
     let outcome = match change.begin {
         Begin::Below(below) => {
             below::check(&tree, below)?;
+            // The other region has decided which entry is which.
+            tree.detects_saves = false;
             if let Some(kept) = &below.kept {
                 let copy = below::placed(&tree, below.folder, &below::copy_of(kept))?;
                 decide(&mut tree, &copy)?;
@@ -89,12 +93,16 @@ fn decide(tree: &mut TreeDraft<'_, '_>, change: &TreeChange) -> Decision<Outcome
         TreeChange::CreateFolder { path, rename } => trash::create_folder(tree, path, rename.as_ref()),
         TreeChange::Move { from, to, rename } => trash::relocate(tree, from, to, rename.as_ref()),
         TreeChange::Copy { from, rev, to, rename } => copy::copy(tree, from, *rev, to, rename.as_ref()),
+        TreeChange::Save(file) => save::save(tree, file),
         TreeChange::Trash { at, expected_rev } => trash::trash(tree, at, *expected_rev),
         TreeChange::Untrash { trashed, to, rename } => trash::untrash(tree, *trashed, to.as_ref(), rename.as_ref()),
         TreeChange::Purge { trashed, limit } => purge::purge(tree, *trashed, *limit),
         TreeChange::Restore { entry, rev } => revision::restore(tree, *entry, *rev),
         TreeChange::MarkRevision { entry, rev, keep, label } => {
             revision::mark(tree, *entry, *rev, *keep, label.as_deref())
+        }
+        TreeChange::SetModified { entry, rev, client_modified_ms } => {
+            revision::set_modified(tree, *entry, *rev, *client_modified_ms)
         }
         TreeChange::RemoveRevision { entry, rev } => revision::remove(tree, *entry, *rev),
         TreeChange::CreateSession(create) => session::create(tree, create),

@@ -103,6 +103,24 @@ pub enum TreeChange {
     RemoveMember { folder: EntryId, user: UserId },
     #[tag(43)]
     SetDav { entry: EntryId, next: DavRecord },
+    /// From level 3 on.
+    #[tag(44)]
+    Save(SaveFile),
+    /// Sets the time that a revision has on the client's disk. From level 3 on.
+    #[tag(45)]
+    SetModified { entry: EntryId, rev: u64, client_modified_ms: u64 },
+}
+
+/// Moves or copies a file's contents into the file that is at `to`, or has just left it. Refused with
+/// `PreconditionFailed` if this is not a save (docs/internals/file-tree.md).
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct SaveFile {
+    pub from: EntryId,
+    /// Refused if `from` has another head.
+    pub rev: Option<u64>,
+    pub to: TreePath,
+    pub mode: WriteMode,
+    pub is_move: bool,
 }
 
 /// Results of comparing this drive with the same one in another region (docs/internals/regions.md).

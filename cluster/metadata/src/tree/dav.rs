@@ -7,6 +7,7 @@ use crate::error::Result;
 use crate::field::{Field, Record};
 use crate::id::EntryId;
 use crate::key::{TreeKey, TreeSpace};
+use crate::limits::DAV_PROPERTIES_BYTES;
 use crate::outcome::{Outcome, Refusal};
 use crate::tree::apply::draft::TreeDraft;
 use crate::tree::command::At;
@@ -83,6 +84,23 @@ pub(crate) fn set(tree: &mut TreeDraft<'_, '_>, entry: EntryId, next: &DavRecord
     }
     tree.bucket.draft.put(tree.space.dav(entry), next);
     Ok(Outcome::Done)
+}
+
+/// Adds the properties of a temporary file to those of the file that it was saved as, unless they do not fit.
+pub(crate) fn carry_over(tree: &mut TreeDraft<'_, '_>, from: EntryId, to: EntryId) -> Result<()> {
+    let view = tree.bucket.draft.view();
+    let (added, mut record) = (dav(view, tree.space, from)?.properties, dav(view, tree.space, to)?);
+    if added.is_empty() {
+        return Ok(());
+    }
+    record.properties.retain(|old| added.iter().all(|new| (&new.namespace, &new.name) != (&old.namespace, &old.name)));
+    record.properties.extend(added);
+    let bytes = record.properties.iter().map(|one| one.namespace.len() + one.name.len() + one.content.len());
+    if bytes.sum::<usize>() <= DAV_PROPERTIES_BYTES {
+        record.step += 1;
+        tree.bucket.draft.put(tree.space.dav(to), &record);
+    }
+    Ok(())
 }
 
 pub(crate) fn forget(tree: &mut TreeDraft<'_, '_>, entry: EntryId) -> Result<()> {

@@ -33,6 +33,7 @@ mod model;
 mod path_limits;
 mod recent;
 mod rewind;
+mod saves;
 mod scenarios;
 mod upload_reserves;
 

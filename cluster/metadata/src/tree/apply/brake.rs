@@ -8,7 +8,8 @@ use crate::error::Result;
 use crate::id::EntryId;
 use crate::outcome::{Outcome, Refusal};
 use crate::tree::apply::draft::TreeDraft;
-use crate::tree::apply::trash::{deletable, into_trash};
+use crate::tree::apply::litter::throw_away;
+use crate::tree::apply::trash::deletable;
 use crate::tree::command::{At, Brake};
 use crate::tree::{DeviceDeletes, query};
 
@@ -29,7 +30,7 @@ pub(crate) fn delete(
     }
     let time_ms = tree.time_ms();
     if deletes.allowed_until_ms > time_ms {
-        return into_trash(tree, found);
+        return throw_away(tree, found);
     }
     deletes.count(query::entries_of(&found.record));
     if deletes.is_too_much(brake) {
@@ -38,7 +39,7 @@ pub(crate) fn delete(
         return Ok(Outcome::DeviceHeld);
     }
     remember(tree, deletes)?;
-    into_trash(tree, found)
+    throw_away(tree, found)
 }
 
 pub(crate) fn release(tree: &mut TreeDraft<'_, '_>, device: &str, allowed_until_ms: u64) -> Decision<Outcome> {

@@ -11,6 +11,7 @@ use crate::object;
 use crate::outcome::{Outcome, Refusal};
 use crate::tree::apply::draft::{Found, Route, TotalsChange, TreeDraft, changed};
 use crate::tree::apply::purge::Removal;
+use crate::tree::apply::save;
 use crate::tree::apply::trash::{free_name, free_place, root_exists, whole};
 use crate::tree::command::{At, AutoRename, CopiedEntry};
 use crate::tree::query::{self, DEPTH_MAX};
@@ -37,22 +38,19 @@ pub(crate) fn copy(
                 Some(rev) => tree.stored_revision(&from.record, rev)?,
                 None => from.record.file().map(|file| file.head.clone()),
             };
-            copy_file(tree, revision.ok_or(Refusal::NoSuchRevision)?, to, rename)
+            let revision = revision.ok_or(Refusal::NoSuchRevision)?;
+            let (route, name) = free_place(tree, to, rename)?;
+            if rev.is_none()
+                && let Some(saved) = save::to_vacated(tree, &from, &route, &name, false)?
+            {
+                return Ok(changed(saved));
+            }
+            let revision = name_again(tree, revision)?;
+            Ok(changed(tree.new_file(&route, &name, revision)?))
         }
         EntryKind::Folder(_) if rev.is_some() => Err(Refusal::NotAFile.into()),
         EntryKind::Folder(_) => copy_folder(tree, &from, to, rename),
     }
-}
-
-fn copy_file(
-    tree: &mut TreeDraft<'_, '_>,
-    revision: RevisionRecord,
-    to: &[EntryName],
-    rename: Option<&AutoRename>,
-) -> Decision<Outcome> {
-    let (route, name) = free_place(tree, to, rename)?;
-    let revision = name_again(tree, revision)?;
-    Ok(changed(tree.new_file(&route, &name, revision)?))
 }
 
 fn copy_folder(

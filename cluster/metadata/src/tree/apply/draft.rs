@@ -33,6 +33,10 @@ pub(crate) struct TreeDraft<'d, 'a> {
     pub(super) measurable: usize,
     /// See `query::Past::recalled`.
     pub(super) recalled: Cell<usize>,
+    /// Whether a move, copy or upload may continue the file that has just left its name (`save`).
+    pub(super) detects_saves: bool,
+    /// Bytes that this command adds even if they exceed the quota.
+    pub(super) bytes_beyond_quota: u64,
     before: TreeRecord,
 }
 
@@ -75,14 +79,24 @@ impl<'d, 'a> TreeDraft<'d, 'a> {
             return Err(Refusal::WrongBucketKind.into());
         }
         let (space, record) = (TreeSpace(bucket.space), bucket.tree()?);
-        let (author, recalled) = (author.clone(), Cell::new(0));
-        Ok(Self { bucket, space, before: record.clone(), record, author, measurable: MEASURED_MAX, recalled })
+        Ok(Self {
+            detects_saves: bucket.draft.level >= Level(3),
+            bucket,
+            space,
+            before: record.clone(),
+            record,
+            author: author.clone(),
+            measurable: MEASURED_MAX,
+            bytes_beyond_quota: 0,
+            recalled: Cell::new(0),
+        })
     }
 
     /// Settles counters and quota. Reserved bytes count as used.
     pub(crate) fn close(mut self, quota_bytes: Option<u64>) -> Decision<()> {
         self.note_moment(&self.before.clone())?;
-        let Self { bucket, space, record, before, .. } = self;
+        let Self { bucket, space, record, before, bytes_beyond_quota, .. } = self;
+        let quota_bytes = quota_bytes.map(|quota_bytes| quota_bytes.saturating_add(bytes_beyond_quota));
         if let Some(quota_bytes) = quota_bytes
             && record.reserved_bytes > before.reserved_bytes
         {

@@ -89,6 +89,7 @@ impl TreeDraft<'_, '_> {
             entry: found.record.id,
             name: found.name.name.clone(),
             was_folder: found.record.is_folder(),
+            by: Some(self.author.clone()),
         };
         self.bucket.draft.put(place, &vacated);
         self.note_stood(found.record.id, FormerPlace::Folder { parent, name: found.name.clone() }, seq)?;

@@ -12,7 +12,7 @@ use crate::id::{EntryId, OwnerKey, UserId};
 use crate::key::OwnerSpace;
 use crate::outcome::{EntryChanged, Outcome, Refusal};
 use crate::tree::apply::draft::TreeDraft;
-use crate::tree::command::{At, FinishSession, PutFile, TreeChange};
+use crate::tree::command::{At, FinishSession, PutFile, SaveFile, TreeChange};
 use crate::tree::query::{self, SharedFolder, shared_folder};
 use crate::tree::{EntryName, MemberRecord, MemberRole, SharedRecord, TreePath};
 use crate::view::MetadataView;
@@ -105,9 +105,13 @@ impl Within<'_, '_, '_> {
                 }
                 TreeChange::Untrash { trashed, to: to.map(|to| self.below(&to)).transpose()?, rename }
             }
-            TreeChange::Restore { entry, rev } => {
+            TreeChange::Save(save) => {
+                self.inside(&At::Entry(save.from))?;
+                TreeChange::Save(SaveFile { to: self.below(&save.to)?, ..save })
+            }
+            TreeChange::Restore { entry, .. } | TreeChange::SetModified { entry, .. } => {
                 self.inside(&At::Entry(entry))?;
-                TreeChange::Restore { entry, rev }
+                change
             }
             TreeChange::FinishSession(finish) => {
                 TreeChange::FinishSession(FinishSession { path: self.below(&finish.path)?, ..finish })
@@ -131,7 +135,7 @@ impl Within<'_, '_, '_> {
             TreeChange::FinishSession(finish) if shared.is_file_at(&finish.path) => {
                 Ok(TreeChange::FinishSession(FinishSession { path, rename: None, ..finish }))
             }
-            TreeChange::Restore { entry, .. } => {
+            TreeChange::Restore { entry, .. } | TreeChange::SetModified { entry, .. } => {
                 shared.find(self.view(), &At::Entry(entry))?.ok_or(Refusal::NoSuchEntry)?;
                 Ok(change)
             }

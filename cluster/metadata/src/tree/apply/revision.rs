@@ -1,4 +1,4 @@
-//! Revisions of a file: restore, keep, label, remove.
+//! Revisions of a file: restore, keep, label, date, remove.
 
 use crate::apply::Decision;
 use crate::bucket::draft::signed;
@@ -51,6 +51,24 @@ pub(crate) fn mark(
         EntryKind::File(file) if file.head.rev == rev => {
             file.head = revision;
             tree.put_in_place(&found);
+        }
+        _ => tree.bucket.draft.put(tree.space.revision(entry, rev), &revision),
+    }
+    Ok(changed(found))
+}
+
+/// The head gets a new number, by which sync clients notice the date. The history does not grow.
+pub(crate) fn set_modified(tree: &mut TreeDraft<'_, '_>, entry: EntryId, rev: u64, time_ms: u64) -> Decision<Outcome> {
+    let mut found = file(tree, entry)?;
+    let mut revision = tree.stored_revision(&found.record, rev)?.ok_or(Refusal::NoSuchRevision)?;
+    if revision.client_modified_ms.replace(time_ms) == Some(time_ms) {
+        return Ok(unchanged(found));
+    }
+    let totals = found.record.totals();
+    match &mut found.record.kind {
+        EntryKind::File(file) if file.head.rev == rev => {
+            file.head = RevisionRecord { rev: tree.record.seq + 1, ..revision };
+            tree.update(&mut found, totals)?;
         }
         _ => tree.bucket.draft.put(tree.space.revision(entry, rev), &revision),
     }

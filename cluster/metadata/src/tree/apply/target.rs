@@ -6,6 +6,7 @@ use crate::error::Result;
 use crate::object::{self, Content};
 use crate::outcome::{Outcome, Refusal};
 use crate::tree::apply::draft::{Found, Route, TreeDraft, changed, unchanged};
+use crate::tree::apply::save::{self, Departed};
 use crate::tree::apply::trash::{free_name, root_exists};
 use crate::tree::command::{AutoRename, NewFile, PutFile, WriteMode};
 use crate::tree::{EntryKind, EntryName, EntryRecord, FileRecord, PlaceRecord, RevisionReason, RevisionRecord};
@@ -114,9 +115,9 @@ impl TreeDraft<'_, '_> {
         self.bucket.change.bytes += crate::bucket::draft::signed(revision.bytes);
         match place {
             Place::Over(found) => self.write_revision(found, revision),
-            Place::Free(route, name) => match self.take_up(&route, &name)? {
-                Some(trashed) => {
-                    let found = self.arrive(&route, &name, trashed, None)?;
+            Place::Free(route, name) => match self.predecessor(&route, &name)? {
+                Some(departed) => {
+                    let found = save::bring_back(self, departed, &route, &name)?;
                     self.write_revision(found, revision)
                 }
                 None => self.new_file(&route, &name, revision),
@@ -156,8 +157,11 @@ impl TreeDraft<'_, '_> {
         Ok(found)
     }
 
-    /// The file that was last deleted at this place, if it is still in the trash: it is restored with its history.
-    fn take_up(&mut self, route: &Route, name: &EntryName) -> Result<Option<EntryRecord>> {
+    /// The file that an upload to this free name continues: one that is being saved, or the last one deleted here.
+    fn predecessor(&self, route: &Route, name: &EntryName) -> Result<Option<Departed>> {
+        if let Some(departed) = save::departed(self, route, name)? {
+            return Ok(Some(departed));
+        }
         let Some(last) = self.last_here(route.folder(), &name.key)? else {
             return Ok(None);
         };
@@ -168,9 +172,9 @@ impl TreeDraft<'_, '_> {
             return Ok(None);
         };
         let lay_here = item.parent == route.folder() && item.name.key == name.key;
-        if !lay_here || item.purging || item.entry.is_folder() {
+        if !lay_here || item.purging || item.entry.is_folder() || !save::may_continue(self, &item)? {
             return Ok(None);
         }
-        self.leave_trash(item).map(Some)
+        Ok(Some(Departed::Trashed(item)))
     }
 }

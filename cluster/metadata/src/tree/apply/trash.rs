@@ -6,6 +6,7 @@ use crate::error::Result;
 use crate::id::EntryId;
 use crate::outcome::{EntryChanged, Outcome, Refusal};
 use crate::tree::apply::draft::{Found, Route, TotalsChange, TreeDraft, changed, unchanged};
+use crate::tree::apply::save;
 use crate::tree::command::{At, AutoRename};
 use crate::tree::{
     EntryKind, EntryName, EntryRecord, FormerPlace, PathSize, PlaceRecord, Totals, TrashRecord, TreePath, query,
@@ -123,6 +124,9 @@ pub(crate) fn relocate(
         return spell(tree, from, name);
     }
     let (route, name) = free_place(tree, to, rename)?;
+    if let Some(saved) = save::to_vacated(tree, &from, &route, &name, true)? {
+        return Ok(changed(saved));
+    }
     tree.vacate(&from)?;
     tree.leave(&from)?;
     let former = PathSize::at(&from.route, &from.name);

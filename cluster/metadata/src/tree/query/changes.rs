@@ -126,7 +126,7 @@ impl Asked<'_> {
         let route = route_of(self.view, self.space, parent)?.filter(|route| self.is_about(route));
         let Some(route) = route else { return Ok(None) };
         let vacated: Option<VacatedRecord> = record(self.view, &self.space.vacated(parent, key))?;
-        let Some(VacatedRecord { seq, time_ms, entry, name, was_folder }) = vacated else { return Ok(None) };
+        let Some(VacatedRecord { seq, time_ms, entry, name, was_folder, .. }) = vacated else { return Ok(None) };
         let path = format!("{}/{name}", route.path());
         Ok(self.held(parent, seq)?.then_some(TreeEvent::Removed { path, entry, was_folder, time_ms }))
     }

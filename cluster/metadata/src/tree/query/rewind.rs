@@ -11,6 +11,7 @@ use crate::id::EntryId;
 use crate::key::{TreeKey, TreeSpace};
 use crate::outcome::{Refusal, RewindCounts};
 use crate::tree::command::{Rewind, RewindCursor, RewindStage};
+use crate::tree::helper_files::is_temporary;
 use crate::tree::query::changes::ROWS_MAX;
 use crate::tree::query::list::{page, trash};
 use crate::tree::query::past::{Past, PastPlace, RewindAction};
@@ -196,7 +197,7 @@ fn is_lost(past: &Past<'_>, since: Since, parent: EntryId, key: &str) -> Result<
     let Some(vacated) = record::<VacatedRecord>(past.view, &past.space.vacated(parent, key))? else {
         return Ok(false);
     };
-    if vacated.time_ms <= past.to_ms || vacated.entry.0 > since.last_entry {
+    if vacated.time_ms <= past.to_ms || vacated.entry.0 > since.last_entry || is_temporary(&vacated.name) {
         return Ok(false);
     }
     if record::<PlaceRecord>(past.view, &past.space.place(vacated.entry))?.is_some() {

@@ -1,0 +1,137 @@
+//! Litter: what programs leave behind skips the trash when it is deleted (docs/internals/file-tree.md).
+//! Owns: which deleted entries nobody would want back. Does not own: the names (`helper_files`).
+//! Cost: linear in the revisions that are removed, `ROWS_MAX` at most.
+//! Invariant: no rename lets an entry skip the trash.
+
+use onggi_storage_engine::format::Level;
+
+use crate::apply::Decision;
+use crate::error::Result;
+use crate::id::EntryId;
+use crate::outcome::{EntryChanged, Outcome};
+use crate::tree::apply::draft::{Found, TreeDraft};
+use crate::tree::apply::purge::purge;
+use crate::tree::apply::trash::into_trash;
+use crate::tree::command::At;
+use crate::tree::helper_files::{SAVING_FOLDER, is_backup_of, is_helper, is_temporary};
+use crate::tree::{ChangeRecord, EntryName, EntryRecord, FormerPlace, RevisionRecord, query};
+
+/// Entries and revisions that are removed at once. Anything larger goes to the trash.
+const ROWS_MAX: u32 = 1_000;
+/// How many files of a folder, rows of the feed and revisions of a file are looked at.
+const NEARBY: usize = 8;
+/// The oldest former places of an entry that has moved more often may be forgotten.
+const MOVES_MAX: usize = 16;
+
+/// Moves an entry to the trash, or deletes it for good if it is litter.
+pub(crate) fn throw_away(tree: &mut TreeDraft<'_, '_>, found: Found) -> Decision<Outcome> {
+    if tree.bucket.draft.level < Level(3) || !is_litter(tree, &found)? {
+        return into_trash(tree, found);
+    }
+    let (path, entry) = (found.path(), found.record.clone());
+    delete_for_good(tree, found)?;
+    Ok(Outcome::EntryChanged(EntryChanged { path, entry, unchanged: false, trashed: None }))
+}
+
+/// The entry must have fewer than `ROWS_MAX` rows.
+pub(crate) fn delete_for_good(tree: &mut TreeDraft<'_, '_>, found: Found) -> Decision<()> {
+    if let Outcome::EntryChanged(EntryChanged { trashed: Some(seq), .. }) = into_trash(tree, found)? {
+        purge(tree, seq, ROWS_MAX)?;
+    }
+    Ok(())
+}
+
+fn is_litter(tree: &TreeDraft<'_, '_>, found: &Found) -> Result<bool> {
+    let (totals, record) = (found.record.totals(), &found.record);
+    if totals.files > NEARBY as u64 || totals.folders > 1 || totals.revisions > u64::from(ROWS_MAX / 2) {
+        return Ok(false);
+    }
+    if !record.is_folder() {
+        let folders = found.route.spots();
+        // These are the temporary files of a save in another drive.
+        if folders.get(1).is_some_and(|top| top.name.starts_with(SAVING_FOLDER)) {
+            // Neither the file nor a folder above it may have been moved here.
+            for entry in folders.iter().skip(1).map(|folder| folder.id).chain([record.id]) {
+                if !query::stood(tree.bucket.draft.view(), tree.space, entry)?.is_empty() {
+                    return Ok(false);
+                }
+            }
+            return Ok(true);
+        }
+        let is_in_helper = folders.last().is_some_and(|folder| is_helper(&folder.name));
+        return is_spare_file(tree, (found.route.folder(), is_in_helper), &found.name, record);
+    }
+    if !was_always_helper(tree, &found.name, record.id)? {
+        return Ok(false);
+    }
+    for (name, file) in query::named_children(tree.bucket.draft.view(), tree.space, record.id, &[], NEARBY)? {
+        if !is_spare_file(tree, (record.id, true), &name, &file)? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Whether it is a helper file, or a temporary or backup file that has no contents of its own.
+fn is_spare_file(
+    tree: &TreeDraft<'_, '_>,
+    (folder, is_in_helper): (EntryId, bool),
+    name: &EntryName,
+    record: &EntryRecord,
+) -> Result<bool> {
+    if was_always_helper(tree, name, record.id)? {
+        return Ok(true);
+    }
+    let view = tree.bucket.draft.view();
+    let Some(file) = record.file().filter(|file| file.revision_bytes == 0) else { return Ok(false) };
+    // Which names are backups depends on the original, and is checked below. A spreadsheet allows the most.
+    if !(is_in_helper || is_backup_of(&name.name, ".xlsx")) || !query::stood(view, tree.space, record.id)?.is_empty() {
+        return Ok(false);
+    }
+    if file.head.bytes == 0 {
+        return Ok(is_temporary(&name.name));
+    }
+    for id in neighbours(tree, folder, name)?.into_iter().filter(|id| *id != record.id) {
+        let Some(original) = query::find(view, tree.space, &At::Entry(id))? else { continue };
+        let is_its_backup = is_in_helper || is_backup_of(&name.name, &original.name.name);
+        let Some(saved) = original.record.file().filter(|_| is_its_backup && !is_temporary(&original.name.name)) else {
+            continue;
+        };
+        let earlier = query::revisions(view, tree.space, id, None, NEARBY)?;
+        if earlier.iter().chain([&saved.head]).any(|revision| has_same_contents(revision, &file.head)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The entry that had this name before, and those that changed last.
+fn neighbours(tree: &TreeDraft<'_, '_>, folder: EntryId, name: &EntryName) -> Result<Vec<EntryId>> {
+    let mut entries = Vec::from_iter(tree.last_here(folder, &name.key)?.map(|last| last.entry));
+    for seq in (1..=tree.record.seq).rev().take(NEARBY) {
+        if let Some(ChangeRecord::Entry(entry)) = tree.bucket.draft.get(&tree.space.change(seq))? {
+            entries.push(entry);
+        }
+    }
+    Ok(entries)
+}
+
+fn has_same_contents(one: &RevisionRecord, other: &RevisionRecord) -> bool {
+    let is_same = match (one.content_hash, other.content_hash) {
+        (Some(one), Some(other)) => one == other,
+        _ => one.etag == other.etag,
+    };
+    is_same && one.bytes == other.bytes
+}
+
+fn was_always_helper(tree: &TreeDraft<'_, '_>, name: &EntryName, entry: EntryId) -> Result<bool> {
+    if !is_helper(&name.name) {
+        return Ok(false);
+    }
+    let places = query::stood(tree.bucket.draft.view(), tree.space, entry)?;
+    let is_of_helper = |place: &FormerPlace| match place {
+        FormerPlace::Folder { name, .. } => is_helper(&name.name),
+        FormerPlace::Trash => true,
+    };
+    Ok(places.len() <= MOVES_MAX && places.iter().all(|(_, former)| is_of_helper(&former.place)))
+}

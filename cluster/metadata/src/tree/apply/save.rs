@@ -1,0 +1,211 @@
+//! Save: a program replaces a file by way of other names, and the file keeps its entry (docs/internals/file-tree.md).
+//! Owns: which moves, copies and uploads continue an earlier file. Does not own: the names (`helper_files`).
+//! Cost: a save reads up to `LINKS_MAX` links, because links have no index by entry.
+//! Invariant: a save loses no contents, and moves no link or member from one entry to another.
+
+use onggi_storage_engine::format::Level;
+
+use crate::apply::Decision;
+use crate::error::Result;
+use crate::id::EntryId;
+use crate::object;
+use crate::outcome::{Outcome, Refusal};
+use crate::tree::apply::copy::name_again;
+use crate::tree::apply::draft::{Found, Route, TreeDraft, changed};
+use crate::tree::apply::litter::delete_for_good;
+use crate::tree::apply::trash::root_exists;
+use crate::tree::command::{At, SaveFile, WriteMode};
+use crate::tree::helper_files::{is_backup_of, is_draft_of, is_helper, is_temporary};
+use crate::tree::{Author, EntryName, PlaceRecord, RevisionRecord, TrashRecord, dav, query};
+
+/// The longest time for which a save leaves the file's name vacant.
+const VACANT_MS_MAX: u64 = 5 * 60_000;
+/// The greatest age of a temporary file.
+const DRAFT_MS_MAX: u64 = 60 * 60_000;
+/// Some clients upload a file several times while a program writes it.
+const DRAFT_REVISIONS_MAX: usize = 16;
+const LINKS_MAX: usize = 1_000;
+
+/// Where the file is that has just left its name.
+pub(crate) enum Departed {
+    Trashed(TrashRecord),
+    /// It has a backup name.
+    Renamed(Found),
+}
+
+pub(crate) fn save(tree: &mut TreeDraft<'_, '_>, save: &SaveFile) -> Decision<Outcome> {
+    let from = tree.find(&At::Entry(save.from))?;
+    let head = head_of(&from)?;
+    if save.rev.is_some_and(|rev| rev != head.rev) {
+        return Err(Refusal::StaleRevision { head: head.rev }.into());
+    }
+    let (name, parents) = save.to.split_last().ok_or_else(root_exists)?;
+    let route = tree.ensure_folders(parents)?;
+    let saved = match tree.child(&route, name)? {
+        None => to_vacated(tree, &from, &route, name, save.is_move)?,
+        Some(file) => over(tree, &from, file, save)?,
+    };
+    Ok(changed(saved.ok_or(Refusal::PreconditionFailed)?))
+}
+
+fn over(tree: &mut TreeDraft<'_, '_>, from: &Found, file: Found, save: &SaveFile) -> Decision<Option<Found>> {
+    let head = head_of(&file)?;
+    match &save.mode {
+        WriteMode::Add => return Err(Refusal::EntryExists { entry: file.record.id, is_folder: false }.into()),
+        WriteMode::Update { rev } if *rev != head.rev => return Err(Refusal::StaleRevision { head: head.rev }.into()),
+        WriteMode::Replace(condition) => object::apply::check_condition(condition, Some(&head.etag))?,
+        WriteMode::Update { .. } | WriteMode::Overwrite => {}
+    }
+    if from.record.id == file.record.id {
+        return Err(Refusal::IntoItself.into());
+    }
+    let is_named_so = is_named_as_draft(from, &file.name);
+    // A file that replaces a backup, a helper file or a younger file is renamed.
+    let may_be_draft =
+        (is_named_so || from.record.id > file.record.id) && !is_backup_of(&file.name.name, &from.name.name);
+    if save.is_move && !(may_be_draft && is_new(tree, from, is_named_so)?) {
+        return Ok(None);
+    }
+    take_contents(tree, from, file, save.is_move).map(Some)
+}
+
+/// Moves or copies `from` to a free name, if that is the end of a save. Otherwise it changes nothing.
+pub(crate) fn to_vacated(
+    tree: &mut TreeDraft<'_, '_>,
+    from: &Found,
+    route: &Route,
+    name: &EntryName,
+    is_move: bool,
+) -> Decision<Option<Found>> {
+    if from.record.is_folder() || !is_named_as_draft(from, name) {
+        return Ok(None);
+    }
+    let Some(departed) = departed(tree, route, name)? else { return Ok(None) };
+    let is_itself = matches!(&departed, Departed::Renamed(file) if file.record.id == from.record.id);
+    if is_itself || !is_new(tree, from, true)? {
+        return Ok(None);
+    }
+    let file = bring_back(tree, departed, route, name)?;
+    take_contents(tree, from, file, is_move).map(Some)
+}
+
+/// The file that the author has just taken away from a free name, in order to save it.
+pub(crate) fn departed(tree: &TreeDraft<'_, '_>, route: &Route, name: &EntryName) -> Result<Option<Departed>> {
+    // A temporary name is used again for other files.
+    if !tree.detects_saves || is_temporary(&name.name) {
+        return Ok(None);
+    }
+    let view = tree.bucket.draft.view();
+    let Some(last) = tree.last_here(route.folder(), &name.key)? else { return Ok(None) };
+    if last.was_folder || !last.by.as_ref().is_some_and(|by| is_just_done(tree, by, last.time_ms)) {
+        return Ok(None);
+    }
+    let moves_since = query::stood(view, tree.space, last.entry)?.iter().filter(|(seq, _)| *seq > last.seq).count();
+    if let Some(PlaceRecord::Trashed { seq }) = tree.bucket.draft.get(&tree.space.place(last.entry))? {
+        let is_of_save = |item: &TrashRecord| {
+            seq == last.seq || moves_since == 1 && item.by == tree.author && is_backup_of(&item.name.name, &name.name)
+        };
+        return Ok(tree.trash_item(seq)?.filter(|item| !item.purging && is_of_save(item)).map(Departed::Trashed));
+    }
+    let is_backup = |file: &Found| is_backup_of(&file.name.name, &name.name) || is_in_helper_folder(file);
+    let file = query::find(view, tree.space, &At::Entry(last.entry))?;
+    Ok(file.filter(|file| moves_since == 0 && is_backup(file)).map(Departed::Renamed))
+}
+
+/// Puts the file back under its name. A copy takes its backup name.
+pub(crate) fn bring_back(
+    tree: &mut TreeDraft<'_, '_>,
+    departed: Departed,
+    route: &Route,
+    name: &EntryName,
+) -> Decision<Found> {
+    let record = match departed {
+        Departed::Trashed(item) => tree.leave_trash(item)?,
+        Departed::Renamed(file) => {
+            tree.vacate(&file)?;
+            tree.leave(&file)?;
+            let head = head_of(&file)?;
+            let client_modified_ms = Some(head.client_modified_ms.unwrap_or(head.modified_ms));
+            let copy = RevisionRecord { client_modified_ms, ..name_again(tree, head.clone())? };
+            // A refusal now would leave the program without its file.
+            tree.bytes_beyond_quota += copy.bytes;
+            tree.new_file(&file.route, &file.name, copy)?;
+            file.record
+        }
+    };
+    tree.arrive(route, name, record, None)
+}
+
+/// Whether an upload to the name of a deleted file may continue that file, although `departed` did not find it.
+pub(crate) fn may_continue(tree: &TreeDraft<'_, '_>, item: &TrashRecord) -> Result<bool> {
+    if tree.bucket.draft.level < Level(3) {
+        return Ok(true);
+    }
+    Ok(match is_shared(tree, item.entry.id)? {
+        Some(false) => !is_temporary(&item.name.name),
+        Some(true) | None => is_just_done(tree, &item.by, item.trashed_ms),
+    })
+}
+
+fn is_just_done(tree: &TreeDraft<'_, '_>, by: &Author, time_ms: u64) -> bool {
+    *by == tree.author && tree.time_ms().saturating_sub(time_ms) <= VACANT_MS_MAX
+}
+
+fn is_named_as_draft(from: &Found, name: &EntryName) -> bool {
+    is_draft_of(&from.name.name, &name.name) || is_in_helper_folder(from)
+}
+
+fn is_in_helper_folder(file: &Found) -> bool {
+    file.route.spots().iter().any(|folder| is_helper(&folder.name))
+}
+
+/// Whether the author has just written the file, and nothing would end with its entry.
+fn is_new(tree: &TreeDraft<'_, '_>, file: &Found, is_named_as_draft: bool) -> Result<bool> {
+    let Some(record) = file.record.file() else { return Ok(false) };
+    Ok(record.head.author.user == tree.author.user
+        && tree.time_ms().saturating_sub(file.record.created_ms) <= DRAFT_MS_MAX
+        && record.revisions <= DRAFT_REVISIONS_MAX as u64
+        && (is_named_as_draft || record.revision_bytes == 0)
+        && is_shared(tree, file.record.id)? != Some(true))
+}
+
+/// Whether the entry has members or links. `None`: the tree has too many links to tell.
+fn is_shared(tree: &TreeDraft<'_, '_>, entry: EntryId) -> Result<Option<bool>> {
+    let view = tree.bucket.draft.view();
+    if !query::members(view, tree.space, entry)?.is_empty() {
+        return Ok(Some(true));
+    }
+    let links = query::links(view, tree.space, None, LINKS_MAX)?;
+    let has_link = links.iter().any(|link| link.entry == entry);
+    Ok((has_link || links.len() < LINKS_MAX).then_some(has_link))
+}
+
+/// Writes the contents of `from` as a revision of `file`. A move brings its earlier revisions along, except the empty
+/// ones with which Windows and macOS begin a file.
+fn take_contents(tree: &mut TreeDraft<'_, '_>, from: &Found, mut file: Found, is_move: bool) -> Decision<Found> {
+    let mut revisions = vec![head_of(from)?.clone()];
+    if is_move {
+        let view = tree.bucket.draft.view();
+        let earlier = query::revisions(view, tree.space, from.record.id, None, DRAFT_REVISIONS_MAX)?;
+        revisions.extend(earlier.into_iter().filter(|revision| revision.bytes > 0));
+    }
+    let media_type = head_of(&file)?.headers.content_type.clone();
+    for revision in revisions.into_iter().rev() {
+        let mut next = name_again(tree, revision.clone())?;
+        if is_move {
+            next = RevisionRecord { modified_ms: next.modified_ms, ..revision };
+            // The media type of a temporary file was guessed from its name.
+            next.headers.content_type.clone_from(&media_type);
+        }
+        file = tree.write_revision(file, next)?;
+    }
+    if is_move {
+        dav::carry_over(tree, from.record.id, file.record.id)?;
+        delete_for_good(tree, from.clone())?;
+    }
+    Ok(file)
+}
+
+fn head_of(file: &Found) -> Decision<&RevisionRecord> {
+    Ok(&file.record.file().ok_or(Refusal::NotAFile)?.head)
+}

@@ -1,0 +1,115 @@
+//! Helper files: the names that programs and desktops give to files which people did not make.
+//! Invariant: `apply` decides by these names, so changing a rule needs a new format level. Only ASCII is folded, which
+//! is the same in every release.
+
+/// With the owner's id, the folder in which the editor of a single shared file has temporary files.
+pub const SAVING_FOLDER: &str = ".onggi-saving-";
+
+/// The beginnings and ends of the names of helper files.
+const HELPERS: [(&str, &str); 13] = [
+    // macOS
+    ("._", ""),
+    ("(a document being saved by ", ")"),
+    // Microsoft Office and LibreOffice
+    ("~$", ""),
+    ("~", ".tmp"),
+    (".~lock.", "#"),
+    // GNOME, Kate, Emacs and Vim
+    (".goutputstream-", ""),
+    (".", ".kate-swp"),
+    (".#", ""),
+    (".", ".swp"),
+    (".", ".swx"),
+    // JetBrains
+    ("", "___jb_tmp___"),
+    ("", "___jb_old___"),
+    (SAVING_FOLDER, ""),
+];
+
+const TEMPORARY_ENDS: [&str; 8] = [".tmp", ".temp", "_tmp", "-tmp", ".part", ".partial", ".filepart", ".crswap"];
+const BACKUP_ENDS: [&str; 8] = ["~", ".bak", ".backup", ".old", ".orig", ".wbk", ".xlk", ".blend1"];
+
+/// Whether only a program has a use for a file or folder of this name.
+pub fn is_helper(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    matches!(name.as_str(), ".ds_store" | ".temporaryitems" | "thumbs.db" | "ehthumbs.db" | "desktop.ini")
+        || HELPERS.iter().any(|(begin, end)| name.strip_prefix(begin).is_some_and(|rest| rest.ends_with(end)))
+        || name.strip_suffix(".tmp").is_some_and(is_of_office)
+        || name.rsplit_once(".sb-").is_some_and(|(_, random)| is_of_sandbox(random))
+}
+
+/// Excel's `34429E5E`, PowerPoint's `pptA1F3`, LibreOffice's `lu4711x2ab`, and `name~RF1a2b3c` of Windows' ReplaceFile.
+fn is_of_office(stem: &str) -> bool {
+    let is_random = |rest: &str| {
+        rest.bytes().all(|byte| byte.is_ascii_alphanumeric()) && rest.bytes().any(|byte| byte.is_ascii_digit())
+    };
+    (stem.len() >= 7 && is_hex(stem))
+        || stem.strip_prefix("ppt").is_some_and(is_hex)
+        || stem.strip_prefix("lu").is_some_and(is_random)
+        || stem.rsplit_once("~rf").is_some_and(|(_, number)| is_hex(number))
+}
+
+/// The end of macOS's `name.sb-1a2b3c4d-AbC123`.
+fn is_of_sandbox(random: &str) -> bool {
+    let is_plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    random.split_once('-').is_some_and(|(number, letters)| is_hex(number) && is_plain(letters))
+}
+
+fn is_hex(text: &str) -> bool {
+    (1..=8).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// Whether the name says that the file is temporary. A person may have chosen it. Vim probes a folder with `4913`.
+pub fn is_temporary(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    is_helper(&name) || name == "4913" || name.contains(".tmp.") || TEMPORARY_ENDS.iter().any(|end| name.ends_with(end))
+}
+
+pub fn is_backup(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    BACKUP_ENDS.iter().any(|end| name.ends_with(end))
+}
+
+/// Whether a program would write the next contents of `file` under this name. Many append something random to the
+/// file's name; `mkstemp` and sed have prefixes of their own.
+pub fn is_draft_of(name: &str, file: &str) -> bool {
+    let (name, file) = (name.to_ascii_lowercase(), file.to_ascii_lowercase());
+    let bare = name.trim_start_matches(['.', '~']);
+    let is_derived = bare
+        .strip_prefix(file.trim_start_matches('.'))
+        .is_some_and(|rest| rest.starts_with(['.', '@']) && file.contains('.') || bare != name && name != file);
+    let is_random = !bare.contains('.') && (bare.starts_with("tmp") || bare.starts_with("sed") && bare.len() == 9);
+    is_temporary(&name) || is_of_excel(&name, &file) || is_derived || is_random
+}
+
+/// Whether a program would keep the old contents of `file` under this name while it saves.
+pub fn is_backup_of(name: &str, file: &str) -> bool {
+    is_temporary(name) || is_backup(name) || is_of_excel(name, &file.to_ascii_lowercase())
+}
+
+/// Excel also uses eight digits without an extension.
+fn is_of_excel(name: &str, file: &str) -> bool {
+    name.len() == 8 && is_hex(name) && (file.contains(".xl") || file.ends_with(".csv"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_of_programs_are_told_from_names_of_people() {
+        let helpers = "._a.txt .DS_Store ~$plan.docx .~lock.a.odt# lu4711x2ab.tmp ~WRL0001.tmp 34429E5E.tmp \
+            a.docx~RF1a2b3c.TMP a.txt.sb-1a2b3c4d-AbC123 .goutputstream-X1Y2Z3 .a.txt.swp";
+        helpers.split(' ').for_each(|name| assert!(is_helper(name), "{name}"));
+        for name in ["lunch.tmp", "notes.tmp", "20240101", "a.txt~", ".profile", "film.swp", "a.sb-notes.txt", "~"] {
+            assert!(!is_helper(name), "{name}");
+        }
+        for name in ["next.tmp", ".a.xlsx.1570199177420", "a.xlsx.AbCdEf", "A1B20000", "sedAbC123", "tmpx1y2z3"] {
+            assert!(is_draft_of(name, "a.xlsx"), "{name}");
+        }
+        for name in ["a.xlsx", "b.xlsx", "a (1).xlsx", "template.xlsx", "a.xlsx 2"] {
+            assert!(!is_draft_of(name, "a.xlsx") && !is_backup_of(name, "a.xlsx"), "{name}");
+        }
+        assert!(!is_backup_of("app.log.1", "app.log") && !is_backup_of("20240101", "log"));
+    }
+}

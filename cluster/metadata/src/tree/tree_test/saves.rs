@@ -1,0 +1,226 @@
+//! Saves through other names keep the file, real renames do not, and helper files skip the trash.
+
+use crate::id::LinkId;
+use crate::tree::command::{Brake, Rewind, SaveFile};
+use crate::tree::tree_test::*;
+use crate::tree::{LinkRecord, LinkRole, MemberRole};
+
+const EDITOR: UserId = UserId(7);
+
+/// A tree with the file `in/a.xlsx`, which has the contents 1 and a link. `EDITOR` is a member of its folder.
+struct Desk {
+    bed: Bed,
+    file: EntryId,
+    user: UserId,
+    quota_bytes: Option<u64>,
+    client: Mirror,
+}
+
+impl Desk {
+    fn new(user: UserId) -> Self {
+        let mut bed = Bed::new();
+        bed.group.level = Level::NEWEST;
+        bed.put("in/a.xlsx", WriteMode::Add, false, 1);
+        bed.change(TreeChange::SetMember { folder: bed.entry("in"), user: EDITOR, role: MemberRole::Editor });
+        let (file, client) = (bed.entry("in/a.xlsx"), Mirror::of(EntryId::ROOT));
+        let mut desk = Self { bed, file, user, quota_bytes: None, client };
+        desk.run("link a.xlsx");
+        desk
+    }
+
+    /// Runs steps like `put a 2; move a b`, with paths from `in`. A client follows the feed in small steps.
+    fn run(&mut self, steps: &str) {
+        for step in steps.split("; ") {
+            let outcome = self.step(&step.split(' ').collect::<Vec<_>>());
+            assert_eq!(refusal(&outcome), None, "`{step}` of `{steps}`");
+            self.bed.check();
+            self.client.step(&self.bed.group.records, space(), 2);
+        }
+        self.client.catch_up(&self.bed.group.records, space());
+        assert_eq!(self.client.files(), self.bed.live(), "{steps}");
+    }
+
+    fn step(&mut self, words: &[&str]) -> Outcome {
+        let (user, bucket, quota_bytes, folder) = (self.user, TREE, self.quota_bytes, self.bed.entry("in"));
+        let author = Author { user, device: "test".to_owned() };
+        let place = |text: &str| if user == EDITOR { path(text) } else { path(&format!("in/{text}")) };
+        let entry = words.get(1).map_or(self.file, |text| self.bed.entry(&format!("in/{text}")));
+        let save = |to, is_move| SaveFile { from: entry, rev: None, to, mode: WriteMode::Overwrite, is_move };
+        let change = match *words {
+            ["put", at, letter] => {
+                let letter: u8 = letter.parse().unwrap();
+                let (content, mode) = (self.bed.content(u64::from(letter) * 40), WriteMode::Overwrite);
+                self.bed.stored(&content);
+                TreeChange::PutFile(PutFile { path: place(at), mode, rename: None, content, file: file(letter) })
+            }
+            ["move", _, to] => TreeChange::Move { from: At::Entry(entry), to: place(to), rename: None },
+            ["copy", _, to] => TreeChange::Copy { from: At::Entry(entry), rev: None, to: place(to), rename: None },
+            ["move-over", _, to] => TreeChange::Save(save(place(to), true)),
+            ["copy-over", _, to] => TreeChange::Save(save(place(to), false)),
+            ["delete", _] => {
+                let brake = Brake { entries: u64::MAX, percent: 100 };
+                TreeChange::Delete { at: At::Entry(entry), expected_rev: None, brake }
+            }
+            ["link", _] => return self.bed.change(TreeChange::CreateLink { link: link(entry, author) }),
+            ["wait"] => {
+                self.bed.group.time_ms += 2 * 3_600_000;
+                return Outcome::Done;
+            }
+            ["editor"] => {
+                self.user = EDITOR;
+                return Outcome::Done;
+            }
+            _ => panic!("{words:?}"),
+        };
+        self.bed.group.commit(match user {
+            EDITOR => OwnerChange::TreeShared { folder, bucket, author, quota_bytes, change },
+            _ => OwnerChange::Tree { bucket, author, quota_bytes, change },
+        })
+    }
+
+    /// The contents of the revisions of `a.xlsx`, newest first.
+    fn history(&self) -> Vec<u8> {
+        let record = self.bed.find("in/a.xlsx").unwrap().record;
+        let earlier = query::revisions(&self.bed.group.records, space(), record.id, None, 100).unwrap();
+        [&record.file().unwrap().head].into_iter().chain(&earlier).map(|revision| revision.etag.md5[0]).collect()
+    }
+
+    fn trash(&self) -> Vec<String> {
+        let items = query::trash(&self.bed.group.records, space(), None, 100).unwrap();
+        items.into_iter().map(|item| item.name.name).collect()
+    }
+}
+
+fn link(entry: EntryId, created_by: Author) -> LinkRecord {
+    LinkRecord {
+        link: LinkId([entry.0 as u8; 16]),
+        secret_hash: [0; 32],
+        entry,
+        role: LinkRole::View,
+        created_ms: 0,
+        created_by,
+        expires_ms: None,
+        password: None,
+        downloads_max: None,
+        downloads: 0,
+    }
+}
+
+#[test]
+fn every_way_of_saving_keeps_the_file_and_leaves_nothing_behind() {
+    let ways = [
+        "put next N; move-over next a.xlsx",
+        "put next.tmp N; copy-over next.tmp a.xlsx; delete next.tmp",
+        "put a.xlsx.tmp N; delete a.xlsx; move a.xlsx.tmp a.xlsx",
+        "put a.xlsx.tmp N; delete a.xlsx; copy a.xlsx.tmp a.xlsx; delete a.xlsx.tmp",
+        "delete a.xlsx; put a.xlsx N",
+        // Excel on Windows, Vim, TextEdit, and a rename in S3.
+        "put A1B20000 0; put A1B20000 N; move a.xlsx 34429E5E.tmp; move A1B20000 a.xlsx; delete 34429E5E.tmp",
+        "put 4913 0; delete 4913; move a.xlsx a.xlsx~; put a.xlsx N; delete a.xlsx~",
+        "put a.sb-1f-Ab/a.xlsx N; move a.xlsx a.sb-1f-Ab/old; move a.sb-1f-Ab/a.xlsx a.xlsx; delete a.sb-1f-Ab",
+        "put next.tmp N; put a.xlsx N; delete next.tmp",
+        "put next.tmp N; move a.xlsx old.tmp; delete old.tmp; move next.tmp a.xlsx",
+    ];
+    for (way, user) in ways.into_iter().flat_map(|way| [(way, UserId::ROOT), (way, EDITOR)]) {
+        let mut desk = Desk::new(user);
+        let before_ms = desk.bed.group.time_ms;
+        ["2", "3", "4"].into_iter().for_each(|letter| desk.run(&way.replace('N', letter)));
+        assert_eq!((desk.bed.entry("in/a.xlsx"), desk.history()), (desk.file, vec![4, 3, 2, 1]), "{way}");
+        assert_eq!((desk.bed.live().len(), desk.trash()), (2, Vec::new()), "{way}");
+
+        let mut rewind = Rewind { folder: EntryId::ROOT, to_ms: before_ms, cursor: None, limit: 100 };
+        while let Outcome::Rewound(step) = desk.bed.change(TreeChange::Rewind(rewind))
+            && step.next.is_some()
+        {
+            assert_eq!(step.counts.lost, 0, "{way}");
+            rewind.cursor = step.next;
+        }
+        assert_eq!((desk.bed.entry("in/a.xlsx"), desk.history()[0]), (desk.file, 1), "{way}");
+        desk.bed.group.drop_bucket(TREE, 3);
+        desk.bed.group.check_all_is_gone(&desk.bed.blobs);
+    }
+}
+
+#[test]
+fn a_backup_stays_and_a_full_quota_does_not_break_a_save() {
+    let mut desk = Desk::new(UserId::ROOT);
+    desk.quota_bytes = Some(40 + 80 + 120);
+    desk.run("put next.tmp 2; put next.tmp 3; move a.xlsx a.bak; move next.tmp a.xlsx");
+    assert_eq!((desk.bed.entry("in/a.xlsx"), desk.history()), (desk.file, vec![3, 2, 1]));
+    assert_eq!(desk.bed.live()["in/a.bak"], Some(1));
+}
+
+#[test]
+fn another_file_that_takes_the_name_gets_no_link() {
+    for steps in [
+        "move a.xlsx 2025.xlsx; put a.xlsx 2",
+        "put next.tmp 2; move a.xlsx 2025.xlsx; move next.tmp a.xlsx",
+        "put b.xlsx 2; delete a.xlsx; move b.xlsx a.xlsx",
+        "put b.xlsx 2; move a.xlsx swap.tmp; move b.xlsx a.xlsx; move swap.tmp b.xlsx",
+        "put next.tmp 2; link next.tmp; delete a.xlsx; move next.tmp a.xlsx",
+        "put next.tmp 2; wait; delete a.xlsx; move next.tmp a.xlsx",
+        "delete a.xlsx; wait; put a.xlsx 2",
+        "move a.xlsx a.bak; wait; put a.xlsx 2",
+        "move a.xlsx a.bak; move a.bak b.bak; put a.xlsx 2",
+        "delete a.xlsx; editor; put a.xlsx 2",
+        "move a.xlsx a.bak; editor; put next.tmp 2; move next.tmp a.xlsx",
+    ] {
+        let mut desk = Desk::new(UserId::ROOT);
+        desk.run(steps);
+        assert_ne!(desk.bed.entry("in/a.xlsx"), desk.file, "{steps}");
+        assert_eq!(desk.history(), [2], "{steps}");
+        assert!(query::wherever(&desk.bed.group.records, space(), desk.file).unwrap().is_some(), "{steps}");
+    }
+}
+
+#[test]
+fn a_file_with_a_past_of_its_own_is_not_merged_into_the_one_that_it_replaces() {
+    for (steps, to) in [
+        ("put b 2; put b 3", "a.xlsx"),
+        ("put b 2; link b", "a.xlsx"),
+        ("put b 2; wait", "a.xlsx"),
+        ("put b 2; editor", "a.xlsx"),
+        ("put b~ 2; put b 3", "b~"),
+    ] {
+        let mut desk = Desk::new(UserId::ROOT);
+        desk.run(steps);
+        assert_eq!(refusal(&desk.step(&["move-over", "b", to])), Some(&Refusal::PreconditionFailed), "{steps}");
+    }
+}
+
+#[test]
+fn only_helper_files_skip_the_trash() {
+    let mut desk = Desk::new(EDITOR);
+    desk.run("put ._a 2; put ._a 3; move ._a ._b; delete ._b; put .DS_Store 2; delete .DS_Store");
+    desk.run("put notes.tmp 5; delete notes.tmp; put x.sb-1-A/text 6; delete x.sb-1-A");
+    desk.run("move a.xlsx ._a; move ._a ._b; delete ._b");
+    assert_eq!(desk.trash(), ["._b", "x.sb-1-A", "notes.tmp"]);
+    desk.run("put x.sb-2-B/._a 2; delete x.sb-2-B");
+    assert_eq!(desk.trash().len(), 3);
+}
+
+#[test]
+fn older_levels_know_no_saves() {
+    let mut bed = Bed::new();
+    bed.group.level = Level(2);
+    bed.put("a", WriteMode::Add, false, 1);
+    let first = bed.entry("a");
+    bed.change(TreeChange::Move { from: At::Entry(first), to: path("a~"), rename: None });
+    bed.put("a", WriteMode::Add, false, 2);
+    assert_eq!(bed.entry("a~"), first);
+}
+
+#[test]
+fn a_date_that_is_set_later_makes_no_revision_and_is_in_the_feed() {
+    let mut desk = Desk::new(UserId::ROOT);
+    let before = desk.bed.find("in/a.xlsx").unwrap().record;
+    desk.bed.change(TreeChange::SetModified {
+        entry: before.id,
+        rev: before.file().unwrap().head.rev,
+        client_modified_ms: 7,
+    });
+    desk.bed.check();
+    let after = desk.bed.find("in/a.xlsx").unwrap().record;
+    assert_eq!((after.file().unwrap().head.client_modified_ms, desk.history()), (Some(7), vec![1]));
+    assert!(after.file().unwrap().head.rev > before.file().unwrap().head.rev);
+}
