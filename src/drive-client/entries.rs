@@ -98,6 +98,10 @@ pub async fn delete(client: &DriveClient, path: &str, json: bool) -> Result<()> 
     if json {
         return output::print_json(&answer);
     }
+    if answer["trashed"].is_null() {
+        println!("{path} was deleted; helper files are not kept in the trash");
+        return Ok(());
+    }
     println!("{path} was moved to the trash; run `onggi drive undelete {}` to restore it", text(&answer["trashed"]));
     Ok(())
 }

@@ -23,6 +23,7 @@ pub mod new_file;
 pub mod parts_upload;
 pub mod revisions;
 pub mod rewind;
+pub mod saving;
 pub mod search;
 pub mod session;
 pub mod session_details;

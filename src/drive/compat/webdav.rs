@@ -47,7 +47,7 @@ use onggi_services::drive::{DriveService, name};
 use onggi_web::auth::{self, AuthError, whole_seconds};
 use percent_encoding::percent_decode_str;
 
-use crate::compat::webdav::mounts::{Home, Index, Mount, Mounts, Spot};
+use crate::compat::webdav::mounts::{Home, Index, Mount, MountKind, Mounts, Spot};
 use crate::error::{DriveError, Result};
 use crate::router::DriveApi;
 
@@ -294,7 +294,14 @@ impl<'a> Asked<'a> {
         (self.actor.principal.user, &self.actor.member) == (other.principal.user, &other.member)
     }
 
+    fn is_in(&self, kind: MountKind) -> bool {
+        self.mount.as_ref().is_some_and(|mount| mount.kind == kind)
+    }
+
     async fn entry(&self, path: &TreePath) -> Result<Option<Entry>> {
+        if self.is_in(MountKind::Hidden) {
+            return Ok(None);
+        }
         match self.drive.entry(&self.actor, At::Path(path.clone())).await {
             Err(Error::Refused(Refusal::NoSuchEntry)) => Ok(None),
             found => Ok(Some(found?)),
@@ -308,7 +315,9 @@ impl<'a> Asked<'a> {
     /// Unlike the other protocols, WebDAV makes no missing folders.
     async fn check_parent(&self, path: &TreePath) -> Result<()> {
         let parent = path[..path.len().saturating_sub(1)].to_vec();
-        match parent.is_empty() || self.entry(&parent).await?.is_some_and(|parent| parent.record.is_folder()) {
+        // The folder of temporary files is made with the first one.
+        let is_top = parent.len() <= usize::from(self.is_in(MountKind::Drafts));
+        match is_top || self.entry(&parent).await?.is_some_and(|parent| parent.record.is_folder()) {
             true => Ok(()),
             false => Err(DriveError::conflict("parent_gone", "the folder does not exist")),
         }

@@ -132,7 +132,7 @@ impl DriveBucket<'_> {
         Ok(trashed.map_or(NOTHING_DELETED, |changed| ObjectDeleted {
             version: changed.trashed.map(|seq| VersionId::of_revision(seq, changed.entry.id)),
             is_null: false,
-            delete_marker: true,
+            delete_marker: changed.trashed.is_some(),
         }))
     }
 

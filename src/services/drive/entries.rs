@@ -105,7 +105,7 @@ impl DriveService {
         Ok(actor.auto_rename(to, Renaming::Numbered, is_folder))
     }
 
-    /// Moves an entry to the trash. The outcome has its number there.
+    /// Moves an entry to the trash. The outcome has its number there, unless it was a helper file and is gone.
     pub async fn trash_entry(&self, actor: &Actor, at: At, expected_rev: Option<u64>) -> Result<EntryChanged> {
         self.change_entry(actor, TreeChange::Delete { at, expected_rev, brake: BRAKE }).await
     }

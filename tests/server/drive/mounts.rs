@@ -152,6 +152,70 @@ async fn the_matrix_of_roles() {
 }
 
 #[tokio::test]
+async fn a_save_through_other_names_keeps_the_file_and_its_members() {
+    let node = Node::start(&[]);
+    let (ana, ben) = (Dav::of(&node, "ana").await, Dav::of(&node, "ben").await);
+    ana.has(&["/own.txt", "/in/a.txt", "/one.txt"]).await;
+    for path in ["/own.txt", "/in", "/one.txt"] {
+        ana.share(path, "ben", "editor").await;
+    }
+    let ways = [
+        "PUT T, MOVE T F",
+        "PUT T, COPY T F, DELETE T",
+        "PUT T, DELETE F, MOVE T F",
+        "PUT T, MOVE F B, MOVE T F, DELETE B",
+        "MOVE F B, PUT F, DELETE B",
+    ];
+    for (user, folder, name, path) in
+        [(&ana, "", "own.txt", "/own.txt"), (&ben, "~/in", "a.txt", "/in/a.txt"), (&ben, "~", "one.txt", "/one.txt")]
+    {
+        let id = ana.values(path, "fileid").await;
+        let [file, draft, backup] = [name, "next.tmp", "old.bak"].map(|name| format!("{folder}/{name}"));
+        for way in ways {
+            for step in way.split(", ") {
+                let line = step.replace(" F", &format!(" {file}")).replace(" T", &format!(" {draft}"));
+                let line = line.replace(" B", &format!(" {backup}"));
+                let status = user.with(&line, &[], if step.starts_with("PUT") { way } else { "" }).await.status;
+                assert!(status.is_success(), "{line} of {way}: {status}");
+                if ["DELETE F", "MOVE F B"].contains(&step) {
+                    assert_eq!(user.status(&format!("PROPFIND {file}")).await, 404, "after {line}");
+                }
+            }
+            assert_eq!(ana.values(path, "fileid").await, id, "{way} of {file}");
+            assert_eq!(user.ask(&format!("GET {file}")).await.body, way);
+        }
+        let history = ana.client.call("/files/list_revisions", json!({ "path": path })).await.ok();
+        assert_eq!(history["entries"].as_array().unwrap().len(), 1 + ways.len(), "{file}");
+    }
+    assert_eq!(ben.values("~", "displayname").await.len(), 4, "the three shares stay");
+    assert!(ben.client.paths("").await.is_empty());
+    for user in [&ana, &ben] {
+        assert_eq!(user.client.call("/files/list_trash", json!({})).await.ok()["items"], json!([]));
+    }
+}
+
+#[tokio::test]
+async fn a_date_that_is_set_after_the_upload_is_the_date_of_the_file() {
+    let node = Node::start(&[]);
+    let (ana, ben) = (Dav::of(&node, "ana").await, Dav::of(&node, "ben").await);
+    ana.has(&["/one"]).await;
+    ana.share("/one", "ben", "editor").await;
+    let windows = "Sat, 14 Jul 2012 10:00:00 GMT";
+    for (user, path, space, name, value, year) in [
+        (&ana, "/one", "urn:schemas-microsoft-com:", "Win32LastModifiedTime", windows, "2012"),
+        (&ben, "~/one", "DAV:", "lastmodified", "1000000000", "2001"),
+    ] {
+        let property = format!(r#"<{name} xmlns="{space}">{value}</{name}>"#);
+        let update = format!(r#"<propertyupdate xmlns="DAV:"><set><prop>{property}</prop></set></propertyupdate>"#);
+        assert!(user.with(&format!("PROPPATCH {path}"), &[], &update).await.text().contains("200 OK"));
+        let history = ana.client.call("/files/list_revisions", json!({ "path": "/one" })).await.ok();
+        assert_eq!(history["entries"].as_array().unwrap().len(), 1);
+        assert!(history["entries"][0]["client_modified"].as_str().unwrap().starts_with(year), "{history}");
+    }
+    assert!(!ana.ask("PROPFIND /one").await.text().contains(windows), "Explorer sees the later date, too");
+}
+
+#[tokio::test]
 async fn the_root_tells_of_each_change_in_a_share_and_of_no_other() {
     let node = Node::start(&[]);
     let (ana, ben) = (Dav::of(&node, "ana").await, Dav::of(&node, "ben").await);

@@ -7,19 +7,24 @@ use http::{HeaderName, StatusCode};
 use onggi_base::http::timestamp::http_date;
 use onggi_cluster::metadata::object::command::WriteCondition;
 use onggi_cluster::metadata::outcome::Refusal;
-use onggi_cluster::metadata::tree::TreePath;
-use onggi_cluster::metadata::tree::command::{At, WriteMode};
+use onggi_cluster::metadata::tree::command::{At, SaveFile, WriteMode};
+use onggi_cluster::metadata::tree::helper_files::is_backup_of;
+use onggi_cluster::metadata::tree::{EntryName, TreePath};
 use onggi_services::drive::across::Crossing;
 use onggi_services::drive::entries::Entry;
 use onggi_services::{Error, RESOLVE_ATTEMPTS_MAX};
 
 use crate::compat::webdav::locks::Touch;
+use crate::compat::webdav::mounts::{Mount, MountKind};
 use crate::compat::webdav::{Asked, forbidden, not_allowed, precondition_failed, properties};
 use crate::error::{DriveError, Result};
 use crate::operations::download::{self, insert};
 use crate::request;
 
 pub async fn get(asked: &Asked<'_>, path: TreePath) -> Result<Response> {
+    if asked.is_in(MountKind::Hidden) {
+        return Err(Error::Refused(Refusal::NoSuchEntry).into());
+    }
     for _ in 0..RESOLVE_ATTEMPTS_MAX {
         let file = match asked.drive.file(&asked.actor, At::Path(path.clone()), None).await {
             // Nextcloud's apps ask so whether a folder exists.
@@ -76,11 +81,20 @@ pub async fn make_folder(asked: &Asked<'_>, path: TreePath, body: Body) -> Resul
     }
 }
 
-/// Deleting a share leaves it, as in Nextcloud.
+/// Deleting a share leaves it, as in Nextcloud, unless that is a step of saving a shared file.
 pub async fn delete(asked: &Asked<'_>, path: TreePath) -> Result<Response> {
     if let Some(mount) = asked.mount.as_ref().filter(|mount| mount.is_top(&path)) {
         asked.check_tags(Some(&mount.shared.top))?;
-        asked.mounts.api.shares().leave(asked.mounts.user, mount.shared.root).await?;
+        let (user, shared) = (asked.mounts.user, &mount.shared);
+        if mount.kind == MountKind::Hidden {
+            return Err(Error::Refused(Refusal::NoSuchEntry).into());
+        } else if mount.is_editable_file() && asked.drive.has_draft_of(user, &shared.name).await? {
+            asked.check_locks(&path, &[(&path, Touch::Change)]).await?;
+            asked.drive.hide_share(user, shared).await?;
+            asked.end_locks(&path).await?;
+        } else {
+            asked.mounts.api.shares().leave(user, shared.root).await?;
+        }
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
     if path.is_empty() {
@@ -90,11 +104,19 @@ pub async fn delete(asked: &Asked<'_>, path: TreePath) -> Result<Response> {
     asked.check_tags(Some(&entry))?;
     asked.check_locks(&path, &[(&path, Touch::Replace)]).await?;
     trash(asked, &entry, asked.names_a_state()).await?;
-    asked.end_locks(&path).await?;
+    vacated(asked, &path).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// Returns its number in the trash.
+/// Ends what belonged to a path that was deleted or moved away.
+async fn vacated(asked: &Asked<'_>, path: &TreePath) -> Result<()> {
+    if let Some(folder) = path.first().filter(|_| asked.is_in(MountKind::Drafts)) {
+        asked.drive.tidy_drafts(&asked.actor, folder).await;
+    }
+    asked.end_locks(path).await
+}
+
+/// Returns its number in the trash, unless it was a helper file.
 async fn trash(asked: &Asked<'_>, entry: &Entry, only_unchanged: bool) -> Result<Option<u64>> {
     let expected = only_unchanged.then(|| properties::state(entry));
     match asked.drive.trash_entry(&asked.actor, At::Entry(entry.record.id), expected).await {
@@ -105,13 +127,14 @@ async fn trash(asked: &Asked<'_>, entry: &Entry, only_unchanged: bool) -> Result
     }
 }
 
-/// What is replaced goes to the trash first, as RFC 4918 §9.8.4 says, and comes back if the rest fails. A file that is
-/// replaced from another drive gets a new revision instead, because it may be a share itself.
+/// A file that is replaced by a save, or from another drive, gets a new revision. Anything else that is replaced goes to
+/// the trash first, as RFC 4918 §9.8.4 says, and comes back if the rest fails.
 pub async fn copy_or_move(asked: &Asked<'_>, from: TreePath) -> Result<Response> {
     let ((there, to), is_move) = (asked.destination().await?, asked.head.method == "MOVE");
     let source = asked.existing(&from).await?;
     asked.check_tags(Some(&source))?;
-    if is_move && asked.mount.as_ref().is_some_and(|mount| mount.is_top(&from)) {
+    let moved_share = asked.mount.as_ref().filter(|mount| is_move && mount.is_top(&from));
+    if moved_share.is_some_and(|mount| !is_set_aside(mount, &there, &to)) {
         return Err(forbidden("what others share with you cannot be moved or renamed: copy it"));
     }
     let may_write = |asked: &Asked<'_>| asked.mount.as_ref().is_none_or(|mount| mount.may_write());
@@ -119,9 +142,10 @@ pub async fn copy_or_move(asked: &Asked<'_>, from: TreePath) -> Result<Response>
         return Err(Error::Refused(Refusal::RoleForbids).into());
     }
     let (standing, is_across) = (there.entry(&to).await?, !asked.is_with(&there.actor));
+    let hidden = there.mount.as_ref().filter(|mount| mount.kind == MountKind::Hidden).map(|mount| &mount.shared.top);
     // Two shares of one owner can hold the same entry.
     let is_same = asked.actor.principal.user == there.actor.principal.user
-        && standing.as_ref().is_some_and(|to| to.record.id == source.record.id);
+        && standing.as_ref().or(hidden).is_some_and(|to| to.record.id == source.record.id);
     let is_respelled = is_move && !is_across && is_same && from != to;
     let is_nested = !is_across && from.iter().zip(&to).all(|(from, to)| from.key == to.key);
     if !is_respelled && (is_same || is_nested) {
@@ -132,17 +156,69 @@ pub async fn copy_or_move(asked: &Asked<'_>, from: TreePath) -> Result<Response>
     there.check_held(&[(&to, Touch::Replace)]).await?;
     asked.check_held(is_move.then_some((&from, Touch::Replace)).as_slice()).await?;
     let replaced = standing.filter(|_| !is_respelled);
+    if replaced.is_some() && asked.header("overwrite").is_some_and(|overwrite| overwrite.eq_ignore_ascii_case("F")) {
+        return Err(precondition_failed("the destination exists"));
+    }
+    let saved = match is_across || is_respelled {
+        true => None,
+        false => save(asked, &source, (&to, replaced.as_ref()), is_move).await.map_err(refused)?,
+    };
+    let entry = match saved {
+        Some(entry) => entry,
+        None => replace((asked, source), (&there, to), replaced.as_ref(), is_move && moved_share.is_none()).await?,
+    };
+    if let Some(mount) = moved_share {
+        asked.drive.hide_share(asked.mounts.user, &mount.shared).await?;
+    }
+    if is_move {
+        vacated(asked, &from).await?;
+    }
+    Ok(written(&there, &entry, replaced.is_none()))
+}
+
+/// Returns whether a program gives a shared file a backup name in order to save it. The backup is the user's own copy.
+fn is_set_aside(share: &Mount, there: &Asked<'_>, to: &TreePath) -> bool {
+    let is_backup = |name: &EntryName| is_backup_of(&name.name, &share.shared.name);
+    // Beside the shared file, it may also go into a temporary folder.
+    let name = if there.is_in(MountKind::Drafts) { to.get(1) } else { to.last() };
+    share.is_editable_file() && there.actor.member.is_none() && name.is_some_and(is_backup)
+}
+
+/// Returns `None` if the copy or move is no save, or one that the drive detects by itself.
+async fn save(
+    asked: &Asked<'_>,
+    source: &Entry,
+    (to, replaced): (&TreePath, Option<&Entry>),
+    is_move: bool,
+) -> onggi_services::Result<Option<Entry>> {
+    let (Some(file), is_conditional) = (source.record.file(), asked.names_a_state()) else { return Ok(None) };
+    let mode = match replaced.map(|replaced| replaced.record.file()) {
+        Some(Some(old)) if is_conditional => WriteMode::Update { rev: old.head.rev },
+        Some(Some(_)) => WriteMode::Overwrite,
+        None if is_conditional => WriteMode::Add,
+        Some(None) | None => return Ok(None),
+    };
+    let rev = is_conditional.then_some(file.head.rev);
+    asked.drive.save_file(&asked.actor, SaveFile { from: source.record.id, rev, to: to.clone(), mode, is_move }).await
+}
+
+async fn replace(
+    (asked, source): (&Asked<'_>, Entry),
+    (there, to): (&Asked<'_>, TreePath),
+    replaced: Option<&Entry>,
+    is_move: bool,
+) -> Result<Entry> {
+    let is_across = !asked.is_with(&there.actor);
     let (mut trashed, mut mode) = (None, WriteMode::Add);
-    if let Some(replaced) = &replaced {
-        if asked.header("overwrite").is_some_and(|overwrite| overwrite.eq_ignore_ascii_case("F")) {
-            return Err(precondition_failed("the destination exists"));
-        }
+    if there.is_in(MountKind::Hidden) {
+        mode = WriteMode::Replace(WriteCondition::None);
+    } else if let Some(replaced) = replaced {
         match replaced.record.file().filter(|_| is_across && !source.record.is_folder()) {
             Some(file) => mode = WriteMode::Replace(WriteCondition::MustMatch(vec![file.head.etag])),
             None if there.mount.as_ref().is_some_and(|mount| mount.is_top(&to)) => {
                 return Err(forbidden("what others share with you cannot be replaced"));
             }
-            None => trashed = trash(&there, replaced, asked.names_a_state()).await?,
+            None => trashed = trash(there, replaced, asked.names_a_state()).await?,
         }
     }
     let done = if !is_move && source.record.is_folder() && asked.header("depth") == Some("0") {
@@ -158,15 +234,16 @@ pub async fn copy_or_move(asked: &Asked<'_>, from: TreePath) -> Result<Response>
     {
         tracing::info!(%error, "what a failed copy or move was to replace stays in the trash");
     }
-    if is_move && done.is_ok() {
-        asked.end_locks(&from).await?;
-    }
-    match done {
-        Err(Error::Refused(Refusal::EntryExists { .. })) => Err(precondition_failed("the destination exists")),
-        Err(Error::Refused(Refusal::StaleRevision { .. } | Refusal::PreconditionFailed)) => {
-            Err(precondition_failed("it was changed in the meantime"))
+    done.map_err(refused)
+}
+
+fn refused(error: Error) -> DriveError {
+    match error {
+        Error::Refused(Refusal::EntryExists { .. }) => precondition_failed("the destination exists"),
+        Error::Refused(Refusal::StaleRevision { .. } | Refusal::PreconditionFailed) => {
+            precondition_failed("it was changed in the meantime")
         }
-        done => Ok(written(&there, &done?, replaced.is_none())),
+        error => error.into(),
     }
 }
 

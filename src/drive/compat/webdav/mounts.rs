@@ -9,12 +9,14 @@ use std::sync::Arc;
 use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::command::At;
+use onggi_cluster::metadata::tree::helper_files::{SAVING_FOLDER, is_backup_of, is_draft_of};
 use onggi_cluster::metadata::tree::{EntryKind, EntryName, EntryRecord, FolderRecord, MemberRole, Totals, TreePath};
 use onggi_services::Error;
 use onggi_services::drive::actor::Actor;
 use onggi_services::drive::entries::Entry;
+use onggi_services::drive::feed::Item;
 use onggi_services::drive::name;
-use onggi_services::drive::shares::SharedWithMe;
+use onggi_services::drive::shares::{SharedRoot, SharedWithMe};
 use sha2::{Digest, Sha256};
 
 use crate::compat::webdav::properties::etag;
@@ -30,12 +32,25 @@ const MADE_UP: u64 = 1;
 /// Clients keep a `fileid` in 64 bits with a sign.
 const PLACES: u64 = 1 << (63 - ENTRY_BITS);
 
+/// Temporary files that are listed beside an owner's shares.
+const DRAFTS_LISTED_MAX: usize = 200;
+
 /// A share in its place.
 pub struct Mount {
     pub shared: SharedWithMe,
     /// Like `/Shared with me/ana/Plans`.
     pub path: String,
     name: EntryName,
+    pub kind: MountKind,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum MountKind {
+    Share,
+    /// A shared file that this device has deleted or renamed in order to save it. It seems to be missing.
+    Hidden,
+    /// The user's temporary files beside an owner's shared files. They are in a folder of the user's own drive.
+    Drafts,
 }
 
 /// Where an entry is, for the user.
@@ -84,6 +99,11 @@ impl Mount {
         path.len() == usize::from(!self.shared.top.record.is_folder())
     }
 
+    /// Returns whether it is a single file that the user may edit.
+    pub fn is_editable_file(&self) -> bool {
+        self.may_write() && !self.shared.top.record.is_folder()
+    }
+
     pub fn number(&self) -> u64 {
         let root = self.shared.root;
         MADE_UP + 1 + hash(&format!("{} {}", root.owner.0, root.folder.0)) % (PLACES - MADE_UP - 1)
@@ -95,6 +115,10 @@ impl Home {
     pub fn shown(&self, path: &str) -> String {
         match self {
             Self::Own | Self::Index => path.to_owned(),
+            Self::Shared(mount) if mount.kind == MountKind::Drafts => {
+                let inside = path.trim_start_matches('/').split_once('/');
+                inside.map_or_else(|| mount.path.clone(), |(_, inside)| format!("{}/{inside}", mount.path))
+            }
             Self::Shared(mount) if mount.shared.top.record.is_folder() => {
                 format!("{}{}", mount.path, path.trim_end_matches('/'))
             }
@@ -176,17 +200,17 @@ impl Index {
 }
 
 /// Of shares with one name, the oldest keeps it. The others get the number of their entry.
-fn mounted(folder: &str, mut shares: Vec<SharedWithMe>) -> Result<Vec<Arc<Mount>>> {
-    shares.sort_by_key(|shared| (shared.member.since_ms, shared.root.folder));
+fn mounted(folder: &str, mut shares: Vec<(SharedWithMe, MountKind)>) -> Result<Vec<Arc<Mount>>> {
+    shares.sort_by_key(|(shared, _)| (shared.member.since_ms, shared.root.folder));
     let (mut taken, mut mounts) = (HashSet::new(), Vec::new());
-    for shared in shares {
+    for (shared, kind) in shares {
         let own = EntryName { name: shared.name.clone(), key: name::folded(&shared.name) };
         let labelled = |more: usize| {
             name::labelled(&own, shared.top.record.is_folder(), &(shared.root.folder.0 + more as u64).to_string())
         };
         let mut names = [own.clone()].into_iter().chain((0..=mounts.len()).map(labelled));
         let name = names.find(|name| taken.insert(name.key.clone())).ok_or(Error::Vanished)?;
-        mounts.push(Arc::new(Mount { path: format!("{folder}/{}", name.name), name, shared }));
+        mounts.push(Arc::new(Mount { path: format!("{folder}/{}", name.name), name, shared, kind }));
     }
     Ok(mounts)
 }
@@ -205,18 +229,61 @@ impl Mounts<'_> {
             return Ok(Spot::Nowhere);
         };
         let folder = name::path_text(&[top, name]);
-        let mounts = mounted(&folder, self.api.shares().shared_with(self.user, Some(owner)).await?)?;
+        let shares = self.api.shares().shared_with(self.user, Some(owner)).await?;
+        let hidden = self.api.drive().hidden_shares(self.user, &shares).await?;
+        let kinds = hidden.into_iter().map(|is_hidden| if is_hidden { MountKind::Hidden } else { MountKind::Share });
+        let mounts = mounted(&folder, shares.into_iter().zip(kinds).collect())?;
         let Some(share) = path.get(2) else {
-            return Ok(match mounts.is_empty() {
-                true => Spot::Nowhere,
-                false => Spot::Index(Index::of_owner(folder, owner, mounts).into()),
-            });
+            return match mounts.is_empty() {
+                true => Ok(Spot::Nowhere),
+                false => Ok(Spot::Index(self.owner_index(folder, owner, mounts).await?.into())),
+            };
         };
-        let Some(mount) = mounts.into_iter().find(|mount| mount.name.key == share.key) else {
+        if let Some(mount) = mounts.iter().find(|mount| mount.name.key == share.key) {
+            let inside = [name::tree_path(&mount.shared.top.path)?, path[3..].to_vec()].concat();
+            return Ok(Spot::Shared(mount.clone(), inside));
+        }
+        let is_for = |file: &str| is_draft_of(&share.name, file) || is_backup_of(&share.name, file);
+        let Some(file) = mounts.iter().find(|mount| mount.is_editable_file() && is_for(&mount.name.name)) else {
             return Ok(Spot::Nowhere);
         };
-        let inside = [name::tree_path(&mount.shared.top.path)?, path[3..].to_vec()].concat();
-        Ok(Spot::Shared(mount, inside))
+        let drafts = self.drafts(&folder, &file.shared)?;
+        let inside = [drafts.name.clone()].into_iter().chain(path[2..].iter().cloned()).collect();
+        Ok(Spot::Shared(drafts, inside))
+    }
+
+    /// Returns the place of temporary files in `folder`, which has the shared file. Its folder may not exist.
+    fn drafts(self, folder: &str, file: &SharedWithMe) -> Result<Arc<Mount>> {
+        let name = name::entry_name(&format!("{SAVING_FOLDER}{}", file.root.owner.0))?;
+        let shared = SharedWithMe {
+            root: SharedRoot { owner: file.root.owner, folder: EntryId::NONE },
+            name: name.name.clone(),
+            owner: self.user.principal.name.clone(),
+            member: file.member,
+            actor: self.user.clone(),
+            top: Index::new(format!("/{}", name.name), 0, Vec::new()).entry,
+        };
+        Ok(Arc::new(Mount { shared, path: folder.to_owned(), name, kind: MountKind::Drafts }))
+    }
+
+    /// Returns an owner's folder as a program sees it in the middle of a save.
+    async fn owner_index(self, folder: String, owner: UserId, mounts: Vec<Arc<Mount>>) -> Result<Index> {
+        let shown = mounts.iter().filter(|mount| mount.kind == MountKind::Share);
+        let mut members: Vec<_> = shown.map(|mount| (mount.shared.top.clone(), Home::Shared(mount.clone()))).collect();
+        if let Some(file) = mounts.iter().find(|mount| mount.is_editable_file()) {
+            let drafts = self.drafts(&folder, &file.shared)?;
+            let at = At::Path(vec![drafts.name.clone()]);
+            let items = match self.api.drive().list(self.user, at, false, DRAFTS_LISTED_MAX).await {
+                Err(Error::Refused(Refusal::NoSuchEntry | Refusal::NotAFolder)) => Vec::new(),
+                page => page?.items,
+            };
+            for item in items {
+                if let Item::Entry(entry) = item {
+                    members.push((entry, Home::Shared(drafts.clone())));
+                }
+            }
+        }
+        Ok(Index::new(folder, owner.0, members))
     }
 
     /// Returns the folder that holds all shares, unless there are none.
@@ -259,7 +326,7 @@ impl Mounts<'_> {
         for (owner, name) in self.owners().await? {
             let Some(shares) = shares.remove(&owner) else { continue };
             let folder = name::path_text(&[top.clone(), name]);
-            let mounts = mounted(&folder, shares)?;
+            let mounts = mounted(&folder, shares.into_iter().map(|shared| (shared, MountKind::Share)).collect())?;
             owners.push((owner, folder, mounts));
         }
         Ok(owners)

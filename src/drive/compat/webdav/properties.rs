@@ -9,7 +9,7 @@ use futures::stream::{BoxStream, TryChunksError};
 use futures::{StreamExt, TryStreamExt, stream};
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
-use onggi_base::http::timestamp::http_date;
+use onggi_base::http::timestamp::{http_date, parse_http_date};
 use onggi_base::percent::segment;
 use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::limits::DAV_PROPERTIES_BYTES;
@@ -27,7 +27,7 @@ use crate::compat::webdav::document::{DAV, Node};
 use crate::compat::webdav::locks::{self, Touch};
 use crate::compat::webdav::mounts::{Home, Index};
 use crate::compat::webdav::shares::{BY_LINK, WITH_USER};
-use crate::compat::webdav::{ATTEMPTS_MAX, Asked, XML, forbidden, overloaded};
+use crate::compat::webdav::{ATTEMPTS_MAX, Asked, XML, forbidden, overloaded, upload};
 use crate::error::{DriveError, Result};
 use crate::{file_metadata, request, text_form};
 
@@ -57,6 +57,9 @@ const USUAL: [&str; 9] = [
     "getlastmodified",
     "creationdate",
 ];
+/// The properties that set a file's date: as in HTTP, and in seconds.
+const WINDOWS_DATE: (&str, &str) = ("urn:schemas-microsoft-com:", "Win32LastModifiedTime");
+const NEXTCLOUD_DATE: (&str, &str) = (DAV, "lastmodified");
 /// Nextcloud's number for unlimited free space.
 pub const UNLIMITED: i64 = -3;
 
@@ -270,7 +273,12 @@ pub async fn patch(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) ->
     if asked.mount.is_some() && matches!(&names[..], [(space, name)] if (space.as_str(), name.as_str()) == STAR) {
         return Err(forbidden("only your own files can be favourites, not what others share with you"));
     }
-    let is_refused = names.iter().any(|name| is_computed(name, &home));
+    let is_dated = head(&entry).is_some() && asked.drive.can_set_modified();
+    let date_ms = changes.iter().rev().filter(|(_, is_set)| *is_set && is_dated).find_map(|(node, _)| date_of(node));
+    let is_date = |(space, name): &Name| (space.as_str(), name.as_str()) == NEXTCLOUD_DATE;
+    let is_forbidden = |name: &Name| is_computed(name, &home) && !(is_date(name) && date_ms.is_some());
+    let is_refused = names.iter().any(is_forbidden);
+    changes.retain(|(node, _)| !is_date(&name_of(node)));
     let apply = |record: &mut DavRecord| {
         for (node, is_set) in &changes {
             let (namespace, name) = name_of(node);
@@ -286,14 +294,26 @@ pub async fn patch(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) ->
     };
     if !is_refused {
         change_stored(asked, entry.record.id, apply).await?;
+        if let Some(date_ms) = date_ms.filter(|date_ms| date_ms / 1000 != modified_ms(&entry) / 1000) {
+            asked.drive.set_modified(&asked.actor, &entry, date_ms).await?;
+        }
     }
-    let status = |name: &Name| match (is_computed(name, &home), is_refused) {
+    let status = |name: &Name| match (is_forbidden(name), is_refused) {
         (true, _) => "403 Forbidden",
         (false, true) => "424 Failed Dependency",
         (false, false) => "200 OK",
     };
     let propstats: String = names.iter().map(|name| propstat(&element(name, ""), status(name))).collect();
     Ok(multistatus(format!("{BEGIN}{}{END}", response(&href(base, &home, &entry), &propstats)).into()))
+}
+
+/// Returns the date that a property gives to a file, if it is such a property and has a valid one.
+fn date_of(node: &Node) -> Option<u64> {
+    match (node.namespace.as_str(), node.name.as_str()) {
+        WINDOWS_DATE => parse_http_date(&node.content()).map(|seconds| seconds * 1000),
+        NEXTCLOUD_DATE => upload::modified_ms(node.content().trim()).ok(),
+        _ => None,
+    }
 }
 
 async fn change_stored(asked: &Asked<'_>, entry: EntryId, change: impl Fn(&mut DavRecord) -> Result<()>) -> Result<()> {
@@ -383,9 +403,11 @@ impl Answer {
     }
 
     pub fn of(&self, entry: &Entry, home: &Home, stored: &DavRecord) -> String {
-        let content = |one: &DavProperty| match (one.namespace.as_str(), one.name.as_str()) == STAR {
-            true => u8::from(has_star(stored)).to_string(),
-            false => one.content.clone(),
+        let content = |one: &DavProperty| match (one.namespace.as_str(), one.name.as_str()) {
+            STAR => u8::from(has_star(stored)).to_string(),
+            // Explorer prefers its own property, which a later upload by another program does not update.
+            WINDOWS_DATE if head(entry).is_some() => http_date(modified_ms(entry)),
+            _ => one.content.clone(),
         };
         let stored = stored.properties.iter().map(|one| ((one.namespace.clone(), one.name.clone()), content(one)));
         let stored: Vec<(Name, String)> = stored.filter(|(name, _)| !is_computed(name, home)).collect();

@@ -22,6 +22,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use crate::compat::webdav::locks::Touch;
+use crate::compat::webdav::mounts::MountKind;
 use crate::compat::webdav::{Asked, entries, not_allowed, precondition_failed};
 use crate::error::{DriveError, Result};
 use crate::request;
@@ -95,6 +96,8 @@ pub async fn target(
         }
         Some(EntryKind::File(file)) if is_conditional => WriteMode::Update { rev: file.head.rev },
         Some(EntryKind::File(_)) => WriteMode::Overwrite,
+        // Only a new revision ends the hiding.
+        None if asked.is_in(MountKind::Hidden) => WriteMode::Replace(WriteCondition::None),
         None => {
             asked.check_parent(&path).await?;
             if must_be_new { WriteMode::Add } else { WriteMode::Overwrite }
@@ -130,7 +133,7 @@ pub fn stored(asked: &Asked<'_>, outcome: onggi_services::Result<EntryChanged>, 
 }
 
 /// A time that cannot be stored becomes the nearest one, because clients would try such a file for ever.
-fn modified_ms(seconds: &str) -> Result<u64> {
+pub fn modified_ms(seconds: &str) -> Result<u64> {
     let seconds = seconds.parse::<f64>().map_err(|_| DriveError::invalid("X-OC-Mtime must be seconds since 1970"))?;
     Ok((seconds as u64).min(SECONDS_MAX) * 1000)
 }

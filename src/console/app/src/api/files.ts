@@ -28,7 +28,8 @@ export const metadata = (path: string) => ask<Entry>('metadata', path, (path) =>
 export const createFolder = (path: string, autorename = false) => ask<Entry>('create_folder', path, (path) => ({ path, autorename }))
 export const move = async (from: string, to: string, autorename = false) => relocate('move', from, to, autorename)
 export const copy = async (from: string, to: string, autorename = false) => relocate('copy', from, to, autorename)
-export const remove = (path: string) => ask<{ trashed: string; entry: Entry }>('delete', path, (path) => ({ path }))
+export const remove = (path: string) =>
+  ask<{ trashed: string | null; entry: Entry }>('delete', path, (path) => ({ path }))
 
 export type SearchKind = 'folder' | 'image' | 'video' | 'audio' | 'pdf' | 'document'
 export interface Conditions {

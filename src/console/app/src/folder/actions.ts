@@ -59,9 +59,10 @@ export const copy = (entries: Entry[], to: string) =>
 
 export const remove = (entries: Entry[]) =>
   expected(gone(entries), async () => {
-    const trashed: string[] = []
+    // Helper files skip the trash.
+    const trashed: (string | null)[] = []
     for (const entry of entries) trashed.push((await files.remove(entry.path)).trashed)
-    const run = () => attempt(() => Promise.all(trashed.map(files.undelete)))
+    const run = () => attempt(() => Promise.all(trashed.filter((item) => item !== null).map(files.undelete)))
     toasts.say(t('deleted', { count: trashed.length }), { text: t('undo'), run })
   })
 

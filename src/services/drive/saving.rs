@@ -1,0 +1,130 @@
+//! Saving through another name: moves and copies over a file, dates that are set afterwards, and the steps of the editor
+//! of a single shared file (docs/internals/file-tree.md).
+//! Does not own: what counts as a save (cluster's `apply`).
+
+use onggi_cluster::id::EntryId;
+use onggi_cluster::metadata::outcome::Refusal;
+use onggi_cluster::metadata::tree::EntryName;
+use onggi_cluster::metadata::tree::command::{At, SaveFile, TreeChange};
+use onggi_cluster::metadata::tree::dav::DavProperty;
+use onggi_cluster::metadata::tree::helper_files::{SAVING_FOLDER, is_draft_of, is_helper};
+use onggi_storage_engine::format::Level;
+
+use crate::drive::DriveService;
+use crate::drive::activity::{ActivityPage, Happened};
+use crate::drive::actor::Actor;
+use crate::drive::entries::Entry;
+use crate::drive::feed::Item;
+use crate::drive::shares::SharedWithMe;
+use crate::error::{Error, Result};
+use crate::fresh;
+
+/// The longest pause between two steps of a save.
+const PAUSE_MS_MAX: u64 = 60_000;
+/// The last changes among which a temporary file is sought.
+const RECENT: usize = 8;
+/// Hidden files are properties of the editor's root, with this name. Clients can neither set nor see it.
+const HIDDEN: (&str, &str) = ("DAV:", "hidden-share");
+const HIDDEN_MAX: usize = 8;
+const ATTEMPTS_MAX: usize = 20;
+
+impl DriveService {
+    /// Returns `None` if it is not a save. Nothing has changed then.
+    pub async fn save_file(&self, actor: &Actor, save: SaveFile) -> Result<Option<Entry>> {
+        if self.metadata.level() < Level(3) {
+            return Ok(None);
+        }
+        match self.change_entry(actor, TreeChange::Save(save)).await {
+            Err(Error::Refused(Refusal::PreconditionFailed)) => Ok(None),
+            saved => Ok(Some(saved?.into())),
+        }
+    }
+
+    /// False until all nodes have a release that can.
+    pub fn can_set_modified(&self) -> bool {
+        self.metadata.level() >= Level(3)
+    }
+
+    /// Sets the date of the revision that was seen, even if the file has a newer one by now.
+    pub async fn set_modified(&self, actor: &Actor, seen: &Entry, client_modified_ms: u64) -> Result<()> {
+        self.metadata.require_level(Level(3)).await?;
+        let rev = seen.record.file().ok_or(Error::Refused(Refusal::NotAFile))?.head.rev;
+        match self.change_entry(actor, TreeChange::SetModified { entry: seen.record.id, rev, client_modified_ms }).await
+        {
+            // Another request has set the date meanwhile, and counts as the later one.
+            Err(Error::Refused(Refusal::NoSuchRevision)) => Ok(()),
+            set => set.map(drop),
+        }
+    }
+
+    /// Returns whether the device has just written the next contents of a file to the user's own drive.
+    pub async fn has_draft_of(&self, user: &Actor, file: &str) -> Result<bool> {
+        let page = ActivityPage { before: None, files_only: true, limit: RECENT };
+        let (recent, _) = self.activity(user, At::Entry(EntryId::ROOT), page).await?;
+        let is_draft = |happened: &Happened| {
+            let Item::Entry(entry) = &happened.item else { return false };
+            let mut names = entry.path.rsplit('/');
+            let (name, folder) = (names.next().unwrap_or(""), names.next().unwrap_or(""));
+            // These lie beside a file whenever it is open.
+            let is_bystander = ["._", ".DS_Store", "~$", ".~lock."].iter().any(|begin| name.starts_with(begin));
+            let is_in_helper = is_helper(folder) && !folder.starts_with(SAVING_FOLDER);
+            (is_draft_of(name, file) || is_in_helper)
+                && !is_bystander
+                && happened.by == Some(user.author())
+                && happened.time_ms + PAUSE_MS_MAX >= fresh::unix_ms()
+        };
+        Ok(recent.iter().any(is_draft))
+    }
+
+    /// Hides a shared file from the device until it gets a new revision, or the save has paused for too long.
+    pub async fn hide_share(&self, user: &Actor, shared: &SharedWithMe) -> Result<()> {
+        let content = format!("{} {}", fresh::unix_ms() + PAUSE_MS_MAX, state_of(user, shared));
+        for _ in 0..ATTEMPTS_MAX {
+            let mut record = self.dav(user, EntryId::ROOT).await?;
+            let (marks, others): (Vec<_>, Vec<_>) = record.properties.into_iter().partition(is_mark);
+            record.properties = others;
+            let new = DavProperty { namespace: HIDDEN.0.into(), name: HIDDEN.1.into(), content: content.clone() };
+            let standing = marks.into_iter().filter(|mark| hidden_by(mark).is_some());
+            record.properties.extend([new].into_iter().chain(standing).take(HIDDEN_MAX));
+            if self.set_dav(user, EntryId::ROOT, record).await? {
+                return Ok(());
+            }
+        }
+        Err(Error::Vanished)
+    }
+
+    /// Returns for each share whether it is hidden from the device.
+    pub async fn hidden_shares(&self, user: &Actor, shares: &[SharedWithMe]) -> Result<Vec<bool>> {
+        if shares.iter().all(|shared| shared.top.record.is_folder()) {
+            return Ok(vec![false; shares.len()]);
+        }
+        let record = self.dav(user, EntryId::ROOT).await?;
+        let hidden: Vec<&str> = record.properties.iter().filter(|one| is_mark(one)).filter_map(hidden_by).collect();
+        Ok(shares.iter().map(|shared| hidden.contains(&state_of(user, shared).as_str())).collect())
+    }
+
+    /// Deletes a folder of temporary files if it is empty. Otherwise, or if this fails, the next save does.
+    pub async fn tidy_drafts(&self, user: &Actor, folder: &EntryName) {
+        let Ok(entry) = self.entry(user, At::Path(vec![folder.clone()])).await else { return };
+        if let Some(empty) = entry.record.folder().filter(|folder| folder.totals.files + folder.totals.folders == 0)
+            && let Err(error) = self.trash_entry(user, At::Entry(entry.record.id), Some(empty.subtree_seq)).await
+        {
+            tracing::debug!(%error, "an empty folder of temporary files stays");
+        }
+    }
+}
+
+fn state_of(user: &Actor, shared: &SharedWithMe) -> String {
+    let rev = shared.top.record.file().map_or(0, |file| file.head.rev);
+    format!("{} {} {rev} {}", shared.root.owner.0, shared.root.folder.0, user.device)
+}
+
+fn is_mark(property: &DavProperty) -> bool {
+    (property.namespace.as_str(), property.name.as_str()) == HIDDEN
+}
+
+/// Returns the state in which a file is hidden, unless the mark has expired.
+fn hidden_by(mark: &DavProperty) -> Option<&str> {
+    let (until_ms, state) = mark.content.split_once(' ')?;
+    (until_ms.parse::<u64>().ok()? > fresh::unix_ms()).then_some(state)
+}
