@@ -3,6 +3,7 @@
 
 pub mod backup;
 mod cluster;
+pub mod history;
 pub mod hosts;
 pub mod lost;
 mod rate_limit;

@@ -4,6 +4,7 @@ pub mod backup;
 pub(crate) mod buckets;
 pub(crate) mod encryption_keys;
 pub(crate) mod groups;
+pub(crate) mod history;
 pub mod hosts;
 pub(crate) mod keys;
 pub mod lost;

@@ -30,7 +30,7 @@ use crate::operations::outboxes::{compare_outbox, list_outboxes, replay, resync}
 use crate::operations::regions::{add_region, create_region_token, list_regions, remove_region, update_region};
 use crate::operations::storage::{confirm_clock, scrub_status, start_scrub, status};
 use crate::operations::users::{create_user, delete_user, hand_over, list_users, update_user};
-use crate::operations::{backup, encryption_keys, hosts, lost, rate_limits};
+use crate::operations::{backup, encryption_keys, history, hosts, lost, rate_limits};
 
 pub const PATH_PREFIX: &str = "/admin/v1";
 
@@ -107,6 +107,8 @@ impl AdminApi {
             .route(&path("/users/{name}/usage"), get(usage))
             .route(&path("/hosts"), get(hosts::list_hosts))
             .route(&path("/requests"), get(hosts::list_requests))
+            .route(&path("/traffic"), get(history::traffic))
+            .route(&path("/usage"), get(history::usage))
             .route(&path("/backup"), get(backup::source))
             .route(&path("/backup/packs"), post(backup::packs))
             .route(&path("/backup/blobs/{blob}"), get(backup::read_blob))

@@ -9,3 +9,4 @@ pub mod metrics;
 pub mod recent;
 mod text_lines;
 pub mod traces;
+pub mod traffic;

@@ -18,7 +18,7 @@ use http::{HeaderMap, Uri};
 use crate::assets::{Caching, Requested};
 
 /// Paths that the app routes itself. Each of them is answered with the app, any other path with 404.
-const PAGES: [&str; 20] = [
+const PAGES: [&str; 21] = [
     "/",
     "/drive",
     "/drive/",
@@ -35,6 +35,7 @@ const PAGES: [&str; 20] = [
     "/devices",
     "/connect",
     "/access",
+    "/overview",
     "/server",
     "/server/cluster",
     "/server/requests",

@@ -99,6 +99,11 @@ impl RequestEnd {
             return;
         }
         let bytes_received = self.bytes_received.load(Ordering::Relaxed);
+        // An open overview would otherwise count its own requests.
+        if operation != "admin" {
+            let now_ms = recent::unix_ms(SystemTime::now());
+            self.observers.recent.traffic.count(now_ms, status, bytes_received, self.bytes_sent);
+        }
         let finished = || Finished {
             time_ms: recent::unix_ms(SystemTime::now() - elapsed),
             host: None,

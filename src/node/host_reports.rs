@@ -3,12 +3,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all, ready};
 use onggi_admin::message::hosts::{HostAnswer, HostQuestion, HostReport};
 use onggi_admin::router::System;
+use onggi_base::observability::recent::unix_ms;
 use onggi_cluster::metadata::membership::{NodeRecord, NodeState};
 use onggi_cluster::peer::{Caller, Handler, Method, Payload};
 use onggi_cluster::{Error, ErrorKind, Result};
@@ -54,6 +55,7 @@ fn answer(system: &HostSystem, host: u64, question: &HostQuestion) -> HostAnswer
     match question {
         HostQuestion::Status => HostAnswer::Status(Box::new(system.status())),
         HostQuestion::Notable => HostAnswer::Notable(system.recent().notable()),
+        HostQuestion::Traffic => HostAnswer::Traffic(system.recent().traffic.last_day(unix_ms(SystemTime::now()))),
         HostQuestion::Live(after) => {
             let after = after.iter().find(|(of, _)| *of == host).map(|(_, after)| *after);
             HostAnswer::Live(system.recent().live(after))

@@ -1,5 +1,6 @@
 //! Admin commands end to end: the command line, the admin API, and the effects on S3 clients.
 
+mod history;
 mod removal;
 
 use http::{Method, StatusCode};
@@ -157,6 +158,8 @@ const ROUTES: &[(Method, &str)] = &[
     (Method::POST, "/outboxes/first/replay"),
     (Method::POST, "/outboxes/first/compare"),
     (Method::GET, "/cluster"),
+    (Method::GET, "/traffic"),
+    (Method::GET, "/usage"),
     (Method::GET, "/lost"),
     (Method::POST, "/lost/declare"),
     (Method::POST, "/clock/confirm"),

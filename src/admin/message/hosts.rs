@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::message::Status;
 use onggi_base::observability::recent::{Finished, LivePage};
+use onggi_base::observability::traffic::LastDay;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alarm {
@@ -55,6 +56,7 @@ pub enum HostQuestion {
     Notable,
     /// Each host, and its `next` of the last time.
     Live(Vec<(u64, u64)>),
+    Traffic,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -62,6 +64,7 @@ pub enum HostAnswer {
     Status(Box<Status>),
     Notable(Vec<Finished>),
     Live(LivePage),
+    Traffic(LastDay),
 }
 
 pub struct HostReport {

@@ -43,7 +43,7 @@ pub async fn list_requests(State(api): State<AdminApi>, Query(which): Query<Whic
                 all.missed += page.missed;
                 (page.requests, Some(page.next))
             }
-            Some(HostAnswer::Status(_)) | None => {
+            Some(HostAnswer::Status(_) | HostAnswer::Traffic(_)) | None => {
                 (Vec::new(), after.iter().find(|(of, _)| *of == host).map(|(_, at)| *at))
             }
         };

@@ -8,6 +8,8 @@ use std::time::{Duration, Instant, SystemTime};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use crate::observability::traffic::Traffic;
+
 const TROUBLED_MAX: usize = 100;
 /// Apart from the others, so that strangers who try keys do not push those out.
 const DENIED_MAX: usize = 25;
@@ -51,6 +53,7 @@ pub struct LivePage {
 }
 
 pub struct Recent {
+    pub traffic: Traffic,
     started: Instant,
     /// Since `started`.
     watched_until_ms: AtomicU64,
@@ -62,8 +65,8 @@ pub struct Recent {
 
 impl Default for Recent {
     fn default() -> Self {
-        let (troubled, denied, live) = Default::default();
-        Self { started: Instant::now(), watched_until_ms: AtomicU64::new(0), troubled, denied, live }
+        let (traffic, troubled, denied, live) = Default::default();
+        Self { traffic, started: Instant::now(), watched_until_ms: AtomicU64::new(0), troubled, denied, live }
     }
 }
 
