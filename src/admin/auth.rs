@@ -185,7 +185,7 @@ impl Action {
         let (method, path) = (self.method.as_str(), self.path.as_str());
         // Watchers ask every second, and a backup for each large object. The access log has these.
         if status.is_success()
-            && (matches!(path, "/hosts" | "/requests") || is_of_backup(path) && path.contains("/blobs/"))
+            && (matches!(path, "/hosts" | "/requests" | "/traffic") || is_of_backup(path) && path.contains("/blobs/"))
         {
             return;
         }
