@@ -31,6 +31,7 @@ test('an IAM user may do what is ticked, and no more', async () => {
   await create('Name of a new IAM user', 'a b')
   await page.waitForSelector('text=Names have only the letters')
   await create('Name of a new IAM user', 'ci')
+  await page.waitForSelector('h1:has-text("IAM user ci")')
   await ana.clicks('Create key')
   await page.waitForSelector('[role=status] code')
   key = await page.locator('[role=status] code').allTextContents()
@@ -98,6 +99,16 @@ test('a user goes with its key, its rights and its memberships', async () => {
   await gets(403, 'GET', '/ana--drive')
   await page.goto(`${node.web}/access?user=ci`)
   await page.waitForSelector('text=“ci” does not exist.')
+})
+
+test('the keys of the user are here, too', async () => {
+  const { page } = ana
+  await page.click('nav >> text=Access')
+  await ana.card('Access keys for S3').getByLabel('Description').fill('laptop')
+  await ana.clicks('Create key')
+  await page.waitForSelector('[role=status] code')
+  key = await page.locator('[role=status] code').allTextContents()
+  await gets(200, 'GET', '/ana--drive')
 })
 
 test('the page complained of nothing', () => ana.isContent())

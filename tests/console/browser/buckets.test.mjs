@@ -42,7 +42,7 @@ test('the first bucket', async () => {
   await page.waitForSelector('dialog >> text=Names have 3 to 63 lower-case letters')
   await ana.checkAccessibility('a new bucket')
   await page.click('dialog >> [aria-label=Close]')
-  await create('photos', 'Keep versions')
+  await create('photos', 'Enable Versioning')
   await page.waitForSelector('text=Nothing here yet')
 })
 
@@ -77,6 +77,18 @@ test('files come in, and are found by the beginning of their names', async () =>
   await ana.presses('Backspace', 'Backspace')
   await ana.sees('note.txt')
   await ana.checkAccessibility('a bucket')
+})
+
+test('the search finds objects in every folder of the bucket', async () => {
+  const { page } = ana
+  await page.getByLabel('Search in photos').fill('MAY #1')
+  await page.keyboard.press('Enter')
+  await ana.row('a #1?.txt').getByText('2026/may/').waitFor()
+  await page.reload()
+  await page.getByText('1 item').waitFor()
+  await ana.checkAccessibility('what was found in a bucket')
+  await page.getByText('Back to the folder').click()
+  await ana.sees('note.txt')
 })
 
 test('a new folder is entered, and what a program stores there shows after a refresh', async () => {
@@ -194,6 +206,8 @@ test('a bucket with more objects than a page', async () => {
     return page.request.post(`${node.web}/account/buckets/scratch/upload?key=${key}`, { data: 'x', headers: { 'X-Onggi-CSRF': csrf } })
   }
   for (let at = 0; at < 1040; at += 20) await Promise.all(Array.from({ length: 20 }, (_, index) => store(at + index)))
+  await page.goto(`${node.web}/buckets/scratch?q=1039`)
+  await ana.sees('1039')
   await page.goto(`${node.web}/buckets/scratch?folder=log/`)
   await page.waitForSelector('text=The first 1,000 items.')
   await ana.presses('End')
@@ -216,27 +230,108 @@ test('settings are forms, and documents for the rest', async () => {
     await card(title).getByRole('button', { name: 'Save', exact: true }).click()
     assert.equal((await saved).status(), 204)
   }
-  await card('Expiry').getByLabel('Delete files after days').fill('30')
-  await save('Expiry')
-  await card('Public access').getByLabel('Anybody may read the files').check()
+  await card('Public access').getByText('This bucket is private.').waitFor()
+  await card('Versioning').getByText('Off: ').waitFor()
+  await card('Public access').getByLabel('Let anybody read the files').check()
   await save('Public access')
-  await card('Versions').getByLabel('Keep versions').check()
-  await save('Versions')
+  await card('Versioning').getByLabel('Enable Versioning').check()
+  await save('Versioning')
   await ana.checkAccessibility('the settings of a bucket')
   await page.reload()
-  assert.equal(await card('Expiry').getByLabel('Delete files after days').inputValue(), '30')
-  assert.ok(await card('Public access').getByLabel('Anybody may read the files').isChecked())
-  assert.ok(await card('Versions').getByLabel('Keep versions').isChecked())
+  await card('Public access').getByText('This bucket is public: anybody with the address').waitFor()
+  await card('Versioning').getByText('Enabled: ').waitFor()
+  assert.ok(await card('Public access').getByLabel('Let anybody read the files').isChecked())
+  assert.ok(await card('Versioning').getByLabel('Enable Versioning').isChecked())
   const { s3 } = await (await page.request.get(`${node.web}/account`)).json()
   const guest = await browser.person()
   assert.equal((await guest.page.request.get(`${s3}/scratch/none`)).status(), 403, 'its names are not public')
   await guest.context.close()
 
-  await card('Expiry').getByText('Advanced').click()
-  const document = card('Expiry').getByLabel('Document: Expiry')
-  await document.fill((await document.inputValue()).replace('<ID>expiry</ID>', '<ID>by hand</ID>'))
-  await card('Expiry').getByText('Save document').click()
-  await card('Expiry').getByText('This was set by a document that has no form').waitFor()
+  await card('Public access').getByText('Advanced').click()
+  const document = card('Public access').getByLabel('Document: Public access')
+  await document.fill((await document.inputValue()).replace('scratch/*', 'scratch/open/*'))
+  await card('Public access').getByText('Save document').click()
+  await card('Public access').getByText('This was set by a document that has no form').waitFor()
+  await card('Public access').getByText('This bucket is public: its policy or its ACL').waitFor()
+})
+
+const setting = (name) => `${node.web}/account/buckets/scratch/settings/${name}`
+const stored = async (name) => (await ana.page.request.get(setting(name))).text()
+
+/** Sets a document as another tool would, and returns it as the server has it. */
+async function store(name, data) {
+  const { csrf } = await (await ana.page.request.get(`${node.web}/console/session`)).json()
+  assert.equal((await ana.page.request.put(setting(name), { data, headers: { 'X-Onggi-CSRF': csrf } })).status(), 204)
+  return stored(name)
+}
+
+async function saveRule(fields) {
+  for (const [label, text] of Object.entries(fields)) await ana.page.locator('dialog').getByLabel(label).fill(text)
+  await ana.clicks('Save')
+  await ana.page.waitForSelector('dialog', { state: 'detached' })
+}
+
+test('lifecycle rules are a list, and an edit keeps what the form lacks', async () => {
+  const { page } = ana
+  const card = ana.card('Lifecycle')
+  await card.getByRole('button', { name: 'Add rule' }).click()
+  await ana.clicks('Save')
+  await page.waitForSelector('text=Choose at least one thing to delete.')
+  await page.getByLabel('Current versions').first().selectOption('days')
+  await ana.checkAccessibility('a lifecycle rule')
+  await saveRule({ Name: 'logs', Prefix: 'logs/', 'Days after the upload': '30' })
+  await card.getByText('Only files with the prefix “logs/”. Files expire after 30 days.').waitFor()
+
+  const tag = '<Tag><Key>kind</Key><Value>a b</Value></Tag>'
+  const rule = (id, filter, action) => `<Rule><ID>${id}</ID><Filter>${filter}</Filter><Status>Enabled</Status>${action}</Rule>`
+  const rules = [
+    rule('tagged', tag, '<Expiration><Date>2999-01-01T00:00:00Z</Date></Expiration>'),
+    rule('large', '<And><Prefix>a&amp;b/</Prefix><ObjectSizeGreaterThan>1234</ObjectSizeGreaterThan></And>', '<Expiration><Days>7</Days></Expiration>'),
+  ]
+  const set = (...some) => store('lifecycle', `<LifecycleConfiguration>${some.join('')}</LifecycleConfiguration>`)
+  await set(rules[0])
+  await page.reload()
+  await ana.clicks('Edit the rule tagged')
+  // The second rule comes while the dialog is open.
+  const before = await set(...rules)
+  await saveRule({ Prefix: 'x/' })
+  const second = before.replace(tag, `<And><Prefix>x/</Prefix>${tag}</And>`)
+  assert.equal(await stored('lifecycle'), second)
+  await ana.clicks('Edit the rule large')
+  await saveRule({ 'Days after the upload': '8' })
+  assert.equal(await stored('lifecycle'), second.replace('<Days>7<', '<Days>8<'))
+
+  await ana.clicks('Edit the rule large')
+  await set('<Rule><ID>old</ID><Prefix>old/</Prefix><Status>Disabled</Status><Expiration><Days>7</Days></Expiration></Rule>')
+  await ana.clicks('Save')
+  await page.waitForSelector('text=This rule was changed elsewhere')
+  await ana.clicks('Cancel')
+  await card.getByText('No rule is enabled.').waitFor()
+  await card.getByRole('button', { name: 'Add rule' }).click()
+  await saveRule({ Name: 'uploads', 'Abort incomplete uploads': '3' })
+  await card.getByText('1 rule is enabled.').waitFor()
+  for (const name of ['old', 'uploads']) {
+    await ana.clicks(`Delete the rule ${name}`)
+    await ana.clicks('Delete')
+    await page.waitForSelector('dialog', { state: 'detached' })
+  }
+  assert.equal((await page.request.get(setting('lifecycle'))).status(), 404)
+})
+
+test('CORS rules are a list', async () => {
+  const { page } = ana
+  const rule = '<ID>app</ID><AllowedOrigin>https://*.example</AllowedOrigin><AllowedMethod>PUT</AllowedMethod><AllowedMethod>GET</AllowedMethod><MaxAgeSeconds>0</MaxAgeSeconds>'
+  const before = await store('cors', `<CORSConfiguration><CORSRule>${rule}</CORSRule></CORSConfiguration>`)
+  await page.reload()
+  await ana.clicks('Edit the rule app')
+  await saveRule({ 'Max age': '60' })
+  assert.equal(await stored('cors'), before.replace('>0<', '>60<'))
+  await ana.card('CORS').getByRole('button', { name: 'Add rule' }).click()
+  await page.getByLabel('POST').check()
+  await ana.checkAccessibility('a CORS rule')
+  await saveRule({ 'Allowed origins': 'https://a.test/ https://b.test' })
+  await ana.card('CORS').locator('li', { hasText: 'https://a.test, https://b.test' }).getByText('Methods: GET, HEAD, POST.').waitFor()
+  await page.getByRole('button', { name: 'CORS: on', exact: true }).waitFor()
 })
 
 test('every form knows again what it has set', async () => {
@@ -244,18 +339,17 @@ test('every form knows again what it has set', async () => {
   const card = (title) => page.locator('section', { has: page.locator(`h2:text-is("${title}")`) })
   const wishes = [
     ['Encryption', 'Encrypt new files', true],
-    ['Copies', 'Other bucket', 'photos'],
-    ['Other websites (CORS)', 'Addresses of websites', 'https://a.example https://b.example'],
+    ['Replication', 'Destination bucket', 'photos'],
     ['Website', 'Show this bucket as a website', true],
     ['Tags', 'Names and values', 'sum=1+1=2, team=web'],
-    ['Lock', 'Lock new files for days', '1'],
+    ['Object Lock', 'Lock new files for days', '1'],
   ]
   for (const [title, label, wish] of wishes) {
     // Copies are only for buckets without locks.
-    if (title === 'Lock') {
-      await card('Copies').getByLabel('Other bucket').fill('')
+    if (title === 'Object Lock') {
+      await card('Replication').getByLabel('Destination bucket').fill('')
       const removed = page.waitForResponse((answer) => answer.url().endsWith('/settings/replication') && answer.request().method() === 'DELETE')
-      await card('Copies').getByRole('button', { name: 'Save', exact: true }).click()
+      await card('Replication').getByRole('button', { name: 'Save', exact: true }).click()
       assert.equal((await removed).status(), 204)
     }
     const field = card(title).getByLabel(label)
@@ -268,7 +362,8 @@ test('every form knows again what it has set', async () => {
     assert.equal(wish === true ? await field.isChecked() : await field.inputValue(), wish, title)
     await page.getByRole('button', { name: `${title}: on`, exact: true }).waitFor()
   }
-  await card('Copies').getByText('A bucket that allows locks cannot be copied by rules').waitFor()
+  await card('Object Lock').getByText('New files are locked for 1 day. Compliance').waitFor()
+  await card('Replication').getByText('A bucket with Object Lock cannot be replicated').waitFor()
 })
 
 test('a full bucket goes when its name is typed', async () => {
@@ -359,7 +454,7 @@ for (const [device, options] of Object.entries({ phone: { viewport: { width: 390
     await page.click('dialog >> [aria-label=Close]')
     await person.presses('Escape')
     await page.getByRole('button', { name: 'Settings' }).click()
-    await page.waitForSelector('h2:text-is("Expiry")')
+    await page.waitForSelector('h2:text-is("Lifecycle")')
     await look('the settings of a bucket')
     if (device === 'phone') {
       await page.click('nav >> text=More')

@@ -20,8 +20,10 @@ stage((set) => ({ node, browser, ana } = set), { settings: ['notifications.allow
 
 test('only admins see the page of the server', async () => {
   assert.equal(await ana.page.locator('nav >> text=Server').count(), 0)
-  await ana.page.goto(`${node.web}/server/cluster`)
-  await ana.page.waitForSelector('text=Only administrators can open this page.')
+  for (const address of ['overview', 'server/cluster']) {
+    await ana.page.goto(`${node.web}/${address}`)
+    await ana.page.waitForSelector('text=Only administrators can open this page.')
+  }
 })
 
 test('an admin takes somebody in, changes them, and lets them go', async () => {
@@ -166,11 +168,54 @@ test('an admin sees who grows, and limits a bucket', async () => {
   await page.getByLabel('Name', { exact: true }).fill('jars')
   await root.clicks('Create')
   await page.getByRole('button', { name: 'Settings' }).click()
-  await page.getByLabel('Quota in GB').fill('2')
+  await root.card('Quota').getByRole('spinbutton').fill('2')
   await root.card('Quota').getByRole('button', { name: 'Save' }).click()
   await page.waitForSelector('text=Saved.')
   await page.click('nav >> text=Server')
   await root.card('Buckets').getByText('0 B of 2 GB used').waitFor()
+  root.isContent()
+  await root.context.close()
+})
+
+test('a quota is shown in the unit in which it was set, and saving does not change it', async () => {
+  const root = await browser.person()
+  await root.signIn(node, { name: 'root', password: rootPassword })
+  const { page } = root
+  const { csrf } = await (await page.request.get(`${node.web}/console/session`)).json()
+  const save = async () => (await Promise.all([page.waitForResponse((answer) => answer.request().method() === 'PATCH'), root.clicks('Save')]))[0].json()
+  for (const [quota_bytes, ...shown] of [[1_234_567_891, '1234567891', 'B'], [2.5e12, '2.5', 'TB'], [15 * 2 ** 30, '15', 'GiB']]) {
+    await page.request.patch(`${node.web}/admin/v1/buckets/jars`, { data: { quota_bytes }, headers: { 'X-Onggi-CSRF': csrf } })
+    await page.goto(`${node.web}/server`)
+    await root.clicks('Edit the bucket jars')
+    assert.deepEqual([await page.inputValue('dialog input'), await page.inputValue('dialog select')], shown)
+    assert.equal((await save()).quota_bytes, quota_bytes)
+  }
+  await page.waitForSelector('dialog >> text=0 B of 15 GiB used')
+  await page.selectOption('dialog select', 'TB')
+  assert.equal((await save()).quota_bytes, 15e12)
+  root.isContent()
+  await root.context.close()
+})
+
+test('an admin lands on the overview', async () => {
+  const root = await browser.person()
+  const { page } = root
+  await page.goto(node.web)
+  await root.enter({ name: 'root', password: rootPassword }, 'h1:has-text("Overview")')
+  await root.card('Safety').getByText('Does not survive the loss of a disk').waitFor()
+  await root.card('Requests').locator('b').getByText(/^[1-9]/).waitFor()
+  await page.waitForSelector('text=These figures cover less than a day')
+  await root.card('Largest buckets').locator('li').first().getByText('ana--drive').waitFor()
+  await root.card('Growth').getByText(/[1-9][0-9]* B now/).waitFor()
+  await root.checkAccessibility('the overview')
+
+  const [now_ms, hourMs] = [Date.UTC(2026, 0, 2, 12, 10), 3_600_000]
+  const interval = (hours, requests) => ({ start_ms: now_ms - hours * hourMs, requests, client_errors: 0, server_errors: 1, bytes_received: 0, bytes_sent: 0 })
+  const hosts = [{ host: 1, since_ms: now_ms - 30 * hourMs }, { host: 2, since_ms: now_ms - hourMs }, { host: 3, since_ms: null }]
+  await page.route('**/admin/v1/traffic', (route) => route.fulfill({ json: { now_ms, interval_ms: 300_000, hosts, intervals: [interval(23, 1000), interval(0, 234)] } }))
+  await page.reload()
+  await page.getByText(/The last 24 hours.+less than a day of Machine 2\..+The requests of Machine 3 are missing/).waitFor()
+  await root.card('Requests').getByText('1,234').waitFor()
   root.isContent()
   await root.context.close()
 })

@@ -61,12 +61,12 @@ export class Person {
     await this.enter(user)
   }
 
-  /** Signs in on the current page. */
-  async enter({ name, password }) {
+  /** Signs in on the current page, and waits for the next one. */
+  async enter({ name, password }, next = '[role=grid]') {
     await this.page.fill('input[name=username]', name)
     await this.page.fill('input[name=password]', password)
     await this.page.click('button[type=submit]')
-    await this.page.waitForSelector('[role=grid]')
+    await this.page.waitForSelector(next)
   }
 
   row(name) {

@@ -15,7 +15,7 @@
   import Toasts from './ui/Toasts.svelte'
   import Tray from './upload/Tray.svelte'
   import { inWords } from './words/errors'
-  import { t } from './words/words'
+  import { managing, t } from './words/words'
 
   const route = $derived(router.route)
   // Visitors with a share link have no session.
@@ -34,13 +34,13 @@
     {#if route.page === 'drive'}
       <Drive path={route.path} />
     {:else if route.page === 'buckets'}
-      {#await import('./pages/Buckets.svelte') then { default: Buckets }}<Buckets {user} />{:catch error}{@render failed(error)}{/await}
+      {#await managing(import('./pages/Buckets.svelte')) then { default: Buckets }}<Buckets {user} />{:catch error}{@render failed(error)}{/await}
     {:else if route.page === 'bucket'}
       {#key route.name}
         {#if route.settings}
-          {#await import('./pages/BucketSettings.svelte') then { default: Settings }}<Settings name={route.name} isAdmin={admin} />{:catch error}{@render failed(error)}{/await}
+          {#await managing(import('./pages/BucketSettings.svelte')) then { default: Settings }}<Settings name={route.name} isAdmin={admin} />{:catch error}{@render failed(error)}{/await}
         {:else}
-          {#await import('./pages/Bucket.svelte') then { default: Bucket }}<Bucket {user} name={route.name} folder={route.folder} />{:catch error}{@render failed(error)}{/await}
+          {#await managing(import('./pages/Bucket.svelte')) then { default: Bucket }}<Bucket {user} name={route.name} folder={route.folder} query={route.query} />{:catch error}{@render failed(error)}{/await}
         {/if}
       {/key}
     {:else if route.page === 'search'}
@@ -59,22 +59,24 @@
       <Shared />
     {:else if route.page === 'devices'}
       {#await import('./pages/Devices.svelte') then { default: Devices }}<Devices />{:catch error}{@render failed(error)}{/await}
-    {:else if route.page === 'server' && !admin}
+    {:else if (route.page === 'server' || route.page === 'overview') && !admin}
       <Page title={t('nav_server')}><p role="alert">{t('server_denied')}</p></Page>
+    {:else if route.page === 'overview'}
+      {#await managing(import('./pages/Overview.svelte')) then { default: Overview }}<Overview {user} />{:catch error}{@render failed(error)}{/await}
     {:else if route.page === 'server'}
-      {#await import('./pages/Server.svelte') then { default: Server }}<Server tab={route.tab} />{:catch error}{@render failed(error)}{/await}
+      {#await managing(import('./pages/Server.svelte')) then { default: Server }}<Server tab={route.tab} />{:catch error}{@render failed(error)}{/await}
     {:else if route.page === 'access'}
       {#key route.of}
         {#if route.of}
           {@const { kind, name } = untrack(() => route.of!)}
-          {#await import('./pages/Identity.svelte') then { default: Identity }}<Identity {kind} {name} />{:catch error}{@render failed(error)}{/await}
+          {#await managing(import('./pages/Identity.svelte')) then { default: Identity }}<Identity {kind} {name} />{:catch error}{@render failed(error)}{/await}
         {:else}
-          {#await import('./pages/Access.svelte') then { default: Access }}<Access />{:catch error}{@render failed(error)}{/await}
+          {#await managing(import('./pages/Access.svelte')) then { default: Access }}<Access />{:catch error}{@render failed(error)}{/await}
         {/if}
       {/key}
     {:else if route.page === 'connect'}
       {#key route.bucket}
-        {#await import('./pages/Connect.svelte') then { default: Connect }}<Connect {user} chosen={route.bucket} />{:catch error}{@render failed(error)}{/await}
+        {#await managing(import('./pages/Connect.svelte')) then { default: Connect }}<Connect {user} chosen={route.bucket} />{:catch error}{@render failed(error)}{/await}
       {/key}
     {/if}
   </Shell>

@@ -44,6 +44,8 @@ export interface Handover {
 const named = (name: string) => `/admin/v1/users/${encodeURIComponent(name)}`
 
 export const usage = (name: string) => call<Usage>('GET', `${named(name)}/usage`)
+/** Returns the stored bytes of all users at the end of each day, oldest first. The last ones are those of now. */
+export const totalUsage = () => call<{ first_day_ms: number; bytes: number[] }>('GET', '/admin/v1/usage')
 export const setBucketQuota = (name: string, quota_bytes: number | null) => call('PATCH', `/admin/v1/buckets/${encodeURIComponent(name)}`, { quota_bytes })
 export const createUser = (user: NewUser) => call<User>('POST', '/admin/v1/users', user)
 export const updateUser = (name: string, change: UserChange) => call<User>('PATCH', named(name), change)

@@ -118,11 +118,24 @@ export interface Request {
   ms: number
 }
 
+export type Interval = Record<'start_ms' | 'requests' | 'client_errors' | 'server_errors' | 'bytes_received' | 'bytes_sent', number>
+
+/** The requests of the last day, on all machines. */
+export interface Traffic {
+  now_ms: number
+  interval_ms: number
+  /** Each counts since its last start. `null` if it did not tell. */
+  hosts: { host: number; since_ms: number | null }[]
+  /** Only those with requests. */
+  intervals: Interval[]
+}
+
 export const REQUESTS = '/admin/v1/requests'
 
 export const status = () => call<Status>('GET', '/admin/v1/status')
 export const cluster = () => call<Cluster>('GET', '/admin/v1/cluster')
 export const hosts = async () => (await call<{ hosts: Host[] }>('GET', '/admin/v1/hosts')).hosts
+export const traffic = () => call<Traffic>('GET', '/admin/v1/traffic')
 export const setState = (node: number, state: NodeState, whole_host: boolean) => call('PATCH', `/admin/v1/nodes/${node}`, { state, whole_host })
 export const createToken = (zone: string) => call<JoinToken>('POST', '/admin/v1/tokens', zone ? { zone } : {})
 export const revokeToken = (id: string) => call('DELETE', `/admin/v1/tokens/${encodeURIComponent(id)}`)

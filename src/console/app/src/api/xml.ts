@@ -2,12 +2,16 @@
 const marks: Record<string, string> = { '&': '&amp;', '<': '&lt;', '>': '&gt;', '"': '&quot;' }
 const characters: Record<string, string> = { ...Object.fromEntries(Object.entries(marks).map(([character, mark]) => [mark, character])), '&apos;': "'" }
 
-export const text = (name: string, value: string) => `<${name}>${value.replace(/[&<>"]/g, (character) => marks[character] ?? '')}</${name}>`
+export const escaped = (value: string) => value.replace(/[&<>"]/g, (character) => marks[character] ?? '')
+export const unescaped = (found: string) =>
+  found.replace(/&(?:#(\w+)|\w+);/g, (mark, code?: string) => (code ? String.fromCodePoint(Number(`0${code}`)) : (characters[mark] ?? mark)))
+
+export const text = (name: string, value: string) => `<${name}>${escaped(value)}</${name}>`
 export const element = (name: string, ...inside: string[]) => `<${name}>${inside.join('')}</${name}>`
 
 /** Returns the texts of all elements of this name. */
 export const textsOf = (document: string, name: string) =>
-  [...document.matchAll(new RegExp(`<${name}>([^<]*)</${name}>`, 'g'))].map(([, found = '']) => found.replace(/&\w+;/g, (mark) => characters[mark] ?? mark))
+  [...document.matchAll(new RegExp(`<${name}>([^<]*)</${name}>`, 'g'))].map(([, found = '']) => unescaped(found))
 export const textOf = (document: string, name: string) => textsOf(document, name)[0] ?? ''
 
 /** Returns the items of a list of IAM, without their tags, which are a list, too. */

@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { Account } from '../api/types'
   import { attempt } from '../folder/actions'
-  import { bytes, t } from '../words/words'
+  import { asSet, bytes, t } from '../words/words'
   import { session } from './session.svelte'
   import { theme, themes, type ThemeName } from './theme.svelte'
 
@@ -14,8 +14,8 @@
   {#if quota}
     <div>
       {#if quota.limit}
-        <meter min="0" max={quota.limit} high={quota.limit * 0.9} value={quota.used} aria-label={t('quota_of', { used: bytes(quota.used), limit: bytes(quota.limit) })}></meter>
-        <p>{t('quota_of', { used: bytes(quota.used), limit: bytes(quota.limit) })}</p>
+        <meter min="0" max={quota.limit} high={quota.limit * 0.9} value={quota.used} aria-label={t('quota_of', { used: bytes(quota.used), limit: asSet(quota.limit) })}></meter>
+        <p>{t('quota_of', { used: bytes(quota.used), limit: asSet(quota.limit) })}</p>
       {:else}<p>{t('quota_used', { used: bytes(quota.used) })}</p>{/if}
       <p class="parts">{t('quota_parts', { live: bytes(quota.live), versions: bytes(quota.versions), trash: bytes(quota.trash) })}</p>
     </div>

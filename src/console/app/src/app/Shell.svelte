@@ -18,7 +18,7 @@
   import Jar from '../ui/Jar.svelte'
   import { t, type Word } from '../words/words'
   import Account from './Account.svelte'
-  import { router, searchAddress } from './route.svelte'
+  import { bucketSearchAddress, router, searchAddress } from './route.svelte'
   import Held from '../panels/Held.svelte'
   import { ownDrive } from '../upload/door'
   import { tray } from '../upload/tray.svelte'
@@ -31,6 +31,7 @@
   /** Those with `isFirst` also fit in the bar of a phone. `take` handles entries that are dropped on one. */
   type Room = { page: string; address: string; word: Word; icon: IconName; isFirst?: true; take?: (entries: Entry[]) => unknown }
   const rooms: Room[] = [
+    ...(untrack(() => admin) ? [{ page: 'overview', address: '/overview', word: 'nav_overview', icon: 'pulse' } as const] : []),
     { page: 'drive', address: '/drive', word: 'nav_files', icon: 'folder', isFirst: true },
     { page: 'recent', address: '/recent', word: 'nav_recent', icon: 'clock' },
     { page: 'starred', address: '/starred', word: 'nav_starred', icon: 'star' },
@@ -47,11 +48,13 @@
   let info = $state.raw<AccountInfo | null>(null)
   let accountOpen = $state(false)
   let moreOpen = $state(false)
-  let query = $state(router.route.page === 'search' ? router.route.sought.query : '')
+  let query = $state(router.route.page === 'search' ? router.route.sought.query : router.route.page === 'bucket' ? router.route.query : '')
   let target = $state('')
   let box = $state<HTMLInputElement>()
 
   const page = $derived(router.route.page === 'bucket' ? 'buckets' : router.route.page)
+
+  const searchText = $derived(router.route.page === 'bucket' ? t('search_bucket', { name: router.route.name }) : t('search'))
 
   function follow(event: MouseEvent) {
     moreOpen = false
@@ -94,6 +97,7 @@
   function submit(event: SubmitEvent) {
     event.preventDefault()
     const { route } = router
+    if (route.page === 'bucket') return router.go(bucketSearchAddress(route.name, route.folder, query.trim()))
     const before = route.page === 'search' ? route.sought : { folder: route.page === 'drive' ? route.path : '' }
     router.go(searchAddress({ ...before, query: query.trim() }))
   }
@@ -124,7 +128,7 @@
     <a class="brand" href="/drive" aria-label={t('product')} onclick={router.follow}><Jar size={30} /><span>{t('product')}</span></a>
     <form role="search" onsubmit={submit}>
       <Icon name="search" size={18} />
-      <input type="search" aria-label={t('search')} placeholder={t('search')} bind:value={query} bind:this={box} />
+      <input type="search" aria-label={searchText} placeholder={searchText} bind:value={query} bind:this={box} />
     </form>
     <!-- Phones have no keyboard, and no space for the account in the navigation. -->
     <span class="wide"><IconButton icon="help" label={t('keys')} onclick={() => (dialogs.open = { is: 'keys' })} /></span>

@@ -13,11 +13,12 @@ export interface Sought {
 export type Route =
   | { page: 'drive'; path: string }
   | { page: 'search'; sought: Sought }
-  /** `folder` is the beginning of its keys: empty, or with a slash at the end. */
-  | { page: 'bucket'; name: string; folder: string; settings: boolean }
+  /** `folder` is the beginning of its keys: empty, or with a slash at the end. `query` is empty unless it is searched. */
+  | { page: 'bucket'; name: string; folder: string; query: string; settings: boolean }
   /** `bucket`: the one that a program will use. Empty for the user's drive. */
   | { page: 'connect'; bucket: string }
   | { page: 'buckets' | 'recent' | 'starred' | 'photos' | 'trash' | 'with-me' | 'shared' | 'devices' }
+  | { page: 'overview' }
   | { page: 'server'; tab: ServerTab }
   /** `of`: the IAM user or group that is open. */
   | { page: 'access'; of?: { kind: 'User' | 'Group'; name: string } }
@@ -34,7 +35,7 @@ export function routeOf(pathname: string, search: string): Route {
     case 'buckets': {
       const query = new URLSearchParams(search)
       const [name = ''] = rest
-      return name ? { page: 'bucket', name, folder: query.get('folder') ?? '', settings: query.has('settings') } : { page: 'buckets' }
+      return name ? { page: 'bucket', name, folder: query.get('folder') ?? '', query: query.get('q') ?? '', settings: query.has('settings') } : { page: 'buckets' }
     }
     case 'connect':
       return { page: 'connect', bucket: new URLSearchParams(search).get('bucket') ?? '' }
@@ -45,6 +46,7 @@ export function routeOf(pathname: string, search: string): Route {
     case 'with-me':
     case 'shared':
     case 'devices':
+    case 'overview':
       return { page: first }
     case 'server':
       return { page: 'server', tab: rest[0] === 'cluster' || rest[0] === 'requests' ? rest[0] : 'users' }
@@ -69,6 +71,10 @@ export function driveAddress(path: string): string {
 export function bucketAddress(name: string, folder = ''): string {
   const query = folder && `?folder=${encodeURIComponent(folder).replaceAll('%2F', '/')}`
   return `/buckets/${encodeURIComponent(name)}${query}`
+}
+
+export function bucketSearchAddress(name: string, folder: string, query: string): string {
+  return bucketAddress(name, folder) + (query && `${folder ? '&' : '?'}q=${encodeURIComponent(query)}`)
 }
 
 export const settingsAddress = (bucket: string): string => `${bucketAddress(bucket)}?settings`
@@ -100,6 +106,11 @@ class Router {
   go(address: string, options: { replace?: boolean } = {}): void {
     history[options.replace ? 'replaceState' : 'pushState'](null, '', address)
     this.route = this.#read()
+  }
+
+  /** After a sign-in. An address that names a page is kept. */
+  land(isAdmin: boolean): void {
+    if (isAdmin && location.pathname === '/') this.go('/overview', { replace: true })
   }
 
   /** For `onclick` of links: handles plain clicks within the page, and leaves all others to the browser. */

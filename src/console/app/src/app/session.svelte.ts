@@ -5,6 +5,7 @@ import { tick } from 'svelte'
 import * as api from '../api/session'
 import { onRefused, rememberCsrf } from '../api/http'
 import { forgetShared } from '../upload/shared'
+import { router } from './route.svelte'
 
 type State = { is: 'asking' } | { is: 'out' } | { is: 'in'; user: string; admin: boolean } | { is: 'unknown'; error: unknown }
 
@@ -34,7 +35,7 @@ class Session {
   async signOut(): Promise<void> {
     await api.signOut()
     // The next user must not see the name of a folder in the URL.
-    history.replaceState(null, '', '/drive')
+    history.replaceState(null, '', '/')
     await this.#end()
   }
 
@@ -50,6 +51,7 @@ class Session {
 
   #enter({ user, admin, csrf }: api.ConsoleSession): void {
     rememberCsrf(csrf)
+    router.land(admin)
     this.state = { is: 'in', user, admin }
   }
 

@@ -10,9 +10,16 @@ export interface Place {
   folder: string
   /** Only names that begin with it. */
   begins: string
+  /** If it is not empty: the objects at any depth whose keys have all of its words, in any letter case. */
+  query: string
   /** Whether deleted objects are shown, too. */
   deleted: boolean
 }
+
+/** A search reads at most so many pages of keys before it shows what it has, and stops earlier with enough. */
+const SEARCHED_PAGES_MAX = 20
+const FOUND_ENOUGH = 200
+const folded = (text: string) => text.normalize('NFC').toLowerCase()
 
 export class Objects {
   /** `null` until the first answer. */
@@ -29,12 +36,12 @@ export class Objects {
   #next: string | null = null
   #left = new AbortController()
 
-  #place: Place = { bucket: '', folder: '', begins: '', deleted: false }
+  #place: Place = { bucket: '', folder: '', begins: '', query: '', deleted: false }
 
   /** The rows stay until the answer, unless they are of another folder. */
   open(place: Place): void {
-    const { bucket, folder } = this.#place
-    if (place.bucket !== bucket || place.folder !== folder) this.entries = null
+    const { bucket, folder, query } = this.#place
+    if (place.bucket !== bucket || place.folder !== folder || place.query !== query) this.entries = null
     this.#place = place
     this.#listed = []
     void this.refresh()
@@ -86,17 +93,28 @@ export class Objects {
     if (!signal.aborted) this.loading = false
   }
 
-  #page(after: string | undefined, signal: AbortSignal): Promise<ObjectPage> {
-    const { bucket, folder, begins, deleted } = this.#place
-    return api.list(bucket, { prefix: folder + begins, after, deleted }, signal)
+  async #page(after: string | undefined, signal: AbortSignal): Promise<ObjectPage> {
+    const { bucket, folder, begins, query, deleted } = this.#place
+    const prefix = folder + begins
+    if (!query) return api.list(bucket, { prefix, after, deleted }, signal)
+    // S3 has no index of names.
+    const words = folded(query).split(/\s+/)
+    const objects: ObjectVersion[] = []
+    for (let pages = 0; pages < SEARCHED_PAGES_MAX && objects.length < FOUND_ENOUGH; pages++) {
+      const page = await api.list(bucket, { prefix, after, deleted, recursive: true }, signal)
+      objects.push(...page.objects.filter(({ key }) => !key.endsWith('/') && words.every((word) => folded(key).includes(word))))
+      after = page.next ?? undefined
+      if (!after) break
+    }
+    return { objects, folders: [], next: after ?? null }
   }
 
   #take({ objects, folders, next }: ObjectPage): void {
-    const { folder } = this.#place
+    const { folder, query } = this.#place
     // Some programs store an empty object for the folder itself.
     const files = objects.filter(({ key }) => key !== folder)
     for (const object of files) this.#found.set(object.key, object)
-    const entries = [...files.map((object) => fileOf(object, folder)), ...folders.map((key) => folderOf(key, folder))]
+    const entries = [...files.map((object) => fileOf(object, query ? parentOf(object.key) : folder)), ...folders.map((key) => folderOf(key, folder))]
     this.#listed.push(...entries.sort((a, b) => (a.path < b.path ? -1 : 1)))
     this.#next = next
   }
@@ -106,6 +124,8 @@ export class Objects {
     this.entries = this.isWhole ? sorted(this.#listed, this.order) : [...this.#listed]
   }
 }
+
+export const parentOf = (key: string): string => key.slice(0, key.lastIndexOf('/') + 1)
 
 export function fileOf({ key, version, size, modified, media_type }: ObjectVersion, folder: string): Entry & { type: 'file' } {
   const drive = { client_modified: null, author: '', device: '', revisions: 1 }

@@ -1,11 +1,14 @@
-<!-- The IAM users, groups and managed policies of the user's account. -->
+<!-- The access keys of the user, and the IAM users, groups and managed policies of the account. -->
 <script lang="ts">
   import PolicyDialog from '../access/PolicyDialog.svelte'
   import { isName } from '../access/rights'
+  import { accessKeys } from '../api/account'
+  import { buckets } from '../api/buckets'
   import * as iam from '../api/iam'
   import { asked } from '../app/asked.svelte'
   import { accessAddress, router } from '../app/route.svelte'
   import { attempt } from '../folder/actions'
+  import AccessKeys from '../panels/AccessKeys.svelte'
   import Button from '../ui/Button.svelte'
   import Card from '../ui/Card.svelte'
   import Confirm, { type Question } from '../ui/Confirm.svelte'
@@ -23,6 +26,7 @@
     const [User, Group, policies] = await Promise.all([iam.list('User'), iam.list('Group'), iam.policies()])
     return { User, Group, policies }
   })
+  const own = asked(buckets)
   let filter = $state('')
   let typed = $state({ User: '', Group: '' })
   let tried = $state({ User: false, Group: false })
@@ -57,54 +61,63 @@
 {/snippet}
 
 <Page title={t('nav_access')}>
-  <p class="wide">{t('iam_text')}</p>
-  <Waiting answer={lists} />
-  {#if lists.value}
-    {@const policies = found(lists.value.policies)}
-    {#if filter || Object.values(lists.value).flat().length >= MANY}<div class="wide"><Field label={t('iam_find')} type="search" bind:value={filter} /></div>{/if}
-    {#each ['User', 'Group'] as const as kind (kind)}
-      {@const items = found(lists.value[kind])}
-      <Card title={t(`iam_${kind}s`)}>
-        <p>{t(`iam_${kind}s_text`)}</p>
-        {#if items.length > 0}
-          <ul>
-            {#each items.slice(0, SHOWN_MAX) as { name, created } (name)}
-              <Row {name} address={accessAddress(kind, name)} note={t('access_since', { date: dateTime(created) })} />
-            {/each}
-          </ul>
-        {/if}
-        {@render more(items.length)}
-        <ShortForm submit={() => create(kind)}>
-          <Field
-            label={t(`iam_${kind}_name`)}
-            required
-            maxlength={64}
-            autocomplete="off"
-            autocapitalize="none"
-            spellcheck={false}
-            problem={tried[kind] && !isName(typed[kind].trim()) ? t('iam_name_rule') : ''}
-            bind:value={typed[kind]}
-          />
-          <Button type="submit">{t(`iam_${kind}_create`)}</Button>
-        </ShortForm>
-      </Card>
-    {/each}
-    <Card title={t('policies')}>
-      <p>{t('policies_text')}</p>
-      {#if policies.length > 0}
-        <ul>
-          {#each policies.slice(0, SHOWN_MAX) as policy (policy.arn)}
-            <Row name={policy.name} note={policy.attachments > 0 ? t('policy_used', { count: policy.attachments }) : t('policy_unused')}>
-              <Button aria-label={t('server_edit_user', { name: policy.name })} onclick={() => edit(policy)}>{t('server_edit')}</Button>
-              <Button danger aria-label={t('user_delete_of', { name: policy.name })} onclick={() => remove(policy)}>{t('delete')}</Button>
-            </Row>
-          {/each}
-        </ul>
-      {/if}
-      {@render more(policies.length)}
-      <div><Button onclick={() => (edited = {})}>{t('policy_new')}</Button></div>
+  <div class="columns">
+    <Card title={t('access_title')}>
+      <p>{t('access_text')}</p>
+      <AccessKeys door={accessKeys} buckets={own.value?.map(({ name }) => name) ?? []} />
+      <p><a href="/connect" onclick={router.follow}>{t('access_connect')}</a></p>
     </Card>
-  {/if}
+    <div class="iam">
+      <Waiting answer={lists} />
+      {#if lists.value}
+        {@const policies = found(lists.value.policies)}
+        {#if filter || Object.values(lists.value).flat().length >= MANY}<Field label={t('iam_find')} type="search" bind:value={filter} />{/if}
+        {#each ['User', 'Group'] as const as kind (kind)}
+          {@const items = found(lists.value[kind])}
+          <Card title={t(`iam_${kind}s`)}>
+            {#if kind === 'User'}<p>{t('iam_text')}</p>{/if}
+            <p>{t(`iam_${kind}s_text`)}</p>
+            {#if items.length > 0}
+              <ul>
+                {#each items.slice(0, SHOWN_MAX) as { name, created } (name)}
+                  <Row {name} address={accessAddress(kind, name)} note={t('access_since', { date: dateTime(created) })} />
+                {/each}
+              </ul>
+            {/if}
+            {@render more(items.length)}
+            <ShortForm submit={() => create(kind)}>
+              <Field
+                label={t(`iam_${kind}_name`)}
+                required
+                maxlength={64}
+                autocomplete="off"
+                autocapitalize="none"
+                spellcheck={false}
+                problem={tried[kind] && !isName(typed[kind].trim()) ? t('iam_name_rule') : ''}
+                bind:value={typed[kind]}
+              />
+              <Button type="submit">{t(`iam_${kind}_create`)}</Button>
+            </ShortForm>
+          </Card>
+        {/each}
+        <Card title={t('policies')}>
+          <p>{t('policies_text')}</p>
+          {#if policies.length > 0}
+            <ul>
+              {#each policies.slice(0, SHOWN_MAX) as policy (policy.arn)}
+                <Row name={policy.name} note={policy.attachments > 0 ? t('policy_used', { count: policy.attachments }) : t('policy_unused')}>
+                  <Button aria-label={t('server_edit_user', { name: policy.name })} onclick={() => edit(policy)}>{t('server_edit')}</Button>
+                  <Button danger aria-label={t('user_delete_of', { name: policy.name })} onclick={() => remove(policy)}>{t('delete')}</Button>
+                </Row>
+              {/each}
+            </ul>
+          {/if}
+          {@render more(policies.length)}
+          <div><Button onclick={() => (edited = {})}>{t('policy_new')}</Button></div>
+        </Card>
+      {/if}
+    </div>
+  </div>
 </Page>
 
 {#if edited}
@@ -119,8 +132,17 @@
 {#if question}<Confirm {question} close={() => (question = null)} />{/if}
 
 <style>
-  .wide {
-    max-width: 46rem;
+  .columns {
+    display: grid;
+    grid-template-columns: repeat(auto-fit, minmax(min(100%, 28rem), 1fr));
+    align-items: start;
+    gap: var(--gap-3);
+    max-width: 92rem;
+  }
+  .iam {
+    display: grid;
+    grid-template-columns: minmax(0, 1fr);
+    gap: var(--gap-3);
   }
   .note {
     color: var(--ink-soft);

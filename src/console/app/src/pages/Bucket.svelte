@@ -10,7 +10,7 @@
   import EntryGrid from '../folder/EntryGrid.svelte'
   import type { Item } from '../folder/EntryMenu.svelte'
   import FolderBar from '../folder/FolderBar.svelte'
-  import { COUNTED_MAX, Objects, Removal, bringBack, counted } from '../folder/objects.svelte'
+  import { COUNTED_MAX, Objects, Removal, bringBack, counted, parentOf } from '../folder/objects.svelte'
   import { Selection } from '../folder/selection.svelte'
   import { marksOf } from '../panels/marks'
   import NameDialog from '../panels/NameDialog.svelte'
@@ -28,7 +28,7 @@
   import { inWords } from '../words/errors'
   import { bytes, t, type Word } from '../words/words'
 
-  const { user, name, folder }: { user: string; name: string; folder: string } = $props()
+  const { user, name, folder: opened, query }: { user: string; name: string; folder: string; query: string } = $props()
   /** Pause after typing, before the server is asked. */
   const TYPING_MS = 250
   const objects = new Objects()
@@ -50,6 +50,8 @@
   let folderInput = $state<HTMLInputElement>()
 
   const isGuest = $derived(bucket === null)
+  /** The owner searches the whole bucket. Others may have a right to the open folder only. */
+  const folder = $derived(query && !isGuest ? '' : opened)
   const may = $derived(isGuest ? ofGuest : ALL)
   const keepsVersions = $derived(bucket?.versioning === 'enabled')
   const isForUploadsOnly = $derived(isGuest && may.upload && !may.list && !deleted)
@@ -83,7 +85,7 @@
     void api.rights(name, asked).then(take, () => take({}))
   })
   $effect(() => {
-    void [name, folder]
+    void [name, folder, query]
     untrack(() => {
       begins = ''
       selection.clear()
@@ -91,7 +93,7 @@
     })
   })
   $effect(() => {
-    const place = { bucket: name, folder, begins, deleted }
+    const place = { bucket: name, folder, begins, query, deleted }
     const timer = setTimeout(() => objects.open(place), begins ? TYPING_MS : 0)
     return () => clearTimeout(timer)
   })
@@ -225,6 +227,9 @@
 <input type="file" multiple hidden bind:this={fileInput} onchange={picked} data-role="files" />
 <input type="file" webkitdirectory hidden bind:this={folderInput} onchange={picked} data-role="folder" />
 
+{#if query}
+  <p class="sought">{t('search_results', { query })} <a href={bucketAddress(name, opened)} onclick={router.follow}>{t('objects_search_end')}</a></p>
+{/if}
 {#if objects.error && !isForUploadsOnly}
   <p class="problem" role="alert">{problemOf(objects.error)} <Button onclick={() => objects.refresh()}>{t('try_again')}</Button></p>
 {/if}
@@ -236,14 +241,16 @@
   {key}
   order={objects.isWhole ? objects.order : undefined}
   sort={objects.isWhole ? (order) => objects.sort(order) : undefined}
-  more={objects.more}
+  more={query ? undefined : objects.more}
   isLoading={objects.entries === null && !objects.error}
-  placeOf={(entry) => (isDeleted(entry) ? t('object_deleted') : '')}
+  placeOf={(entry) => [query && parentOf(entry.path), isDeleted(entry) && t('object_deleted')].filter(Boolean).join(' · ')}
   receive={may.upload ? (entry, data) => receive(`/${entry.path}`.slice(0, -1), data, door) : undefined}
 >
   {#snippet empty()}
     {#if objects.entries === null}
       {#if isForUploadsOnly}<Jar size={64} /><p>{t('bucket_uploads_only')}</p>{/if}
+    {:else if query}
+      <p>{t(objects.hasMore ? 'objects_search_none_yet' : 'search_none', { query })}</p>
     {:else if begins}
       <p>{t('objects_none_begin', { text: begins })}</p>
     {:else}
@@ -258,7 +265,12 @@
     {t('objects_deleting', { count: removal.count })}
     <Button onclick={() => removal?.stop()}>{t('stop')}</Button>
   {:else if objects.entries}
-    {t(objects.hasMore ? 'entries_first' : 'entries', { count: entries.length })}
+    {#if query && objects.hasMore}
+      {t('objects_search_partial', { count: entries.length })}
+      <Button aria-disabled={objects.loading} onclick={objects.more}>{t(objects.loading ? 'loading' : 'objects_search_more')}</Button>
+    {:else}
+      {t(objects.hasMore ? 'entries_first' : 'entries', { count: entries.length })}
+    {/if}
     {#if isGuest}
       <span class="whole"><em>{t('bucket_of_other')}</em></span>
     {:else if bucket}
@@ -318,6 +330,13 @@
     padding: var(--gap-2) var(--gap-1) 0;
     color: var(--ink-soft);
     font-size: var(--text-small);
+  }
+  .sought {
+    display: flex;
+    flex-wrap: wrap;
+    gap: 0 var(--gap-3);
+    padding: var(--gap-2) var(--gap-1);
+    overflow-wrap: anywhere;
   }
   .whole {
     margin-inline-start: auto;

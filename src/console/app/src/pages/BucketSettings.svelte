@@ -9,6 +9,7 @@
   import { toasts } from '../app/toasts.svelte'
   import { attempt } from '../folder/actions'
   import BucketQuota from '../panels/BucketQuota.svelte'
+  import RuleCard from '../panels/RuleCard.svelte'
   import SettingCard from '../panels/SettingCard.svelte'
   import SettingCards from '../panels/SettingCards.svelte'
   import * as settings from '../panels/settings'
@@ -28,14 +29,14 @@
   let bucket = $state.raw<api.Bucket | null>()
   let typed = $state('')
 
-  const asTyped = { autocomplete: 'off', autocapitalize: 'none', spellcheck: false } as const
-  const days = { inputmode: 'numeric', pattern: '[1-9][0-9]{0,5}', autocomplete: 'off' } as const
+  const { asCount, asTyped } = settings
   const modes = [
     ['COMPLIANCE', t('lock_compliance')],
     ['GOVERNANCE', t('lock_governance')],
   ] as const
 
   const keepsVersions = $derived(bucket?.versioning === 'enabled')
+  const ofDrive = $derived(bucket?.versioning === 'revisions' ? t('setting_of_drive') : '')
   const isEmpty = $derived(bucket?.versions === 0 && bucket.bytes === 0)
 
   const limited = new Asked(async () => (await admin.buckets()).find((one) => one.name === name) ?? null)
@@ -62,7 +63,7 @@
   {/snippet}
   {#if bucket}
     <SettingCards>
-      <SettingCard bucket={name} title={t('public_title')} text={t('public_text')} form={settings.publicAccess} changed={load}>
+      <SettingCard {bucket} title={t('public_title')} text={t('public_text')} form={settings.publicAccess} changed={load}>
         {#snippet children(values)}
           <div>
             <label><input type="checkbox" bind:checked={values.files} />{t('public_files')}</label>
@@ -71,40 +72,32 @@
         {/snippet}
       </SettingCard>
       <SettingCard
-        bucket={name}
-        title={t('versions')}
+        {bucket}
+        title={t('versioning_title')}
         text={t('versions_text')}
         form={settings.versions}
-        barrier={bucket.object_lock ? t('versions_of_locked') : ''}
+        barrier={bucket.object_lock ? t('versions_of_locked') : ofDrive}
         changed={load}
       >
         {#snippet children(values)}<label><input type="checkbox" bind:checked={values.kept} />{t('bucket_keep_versions')}</label>{/snippet}
       </SettingCard>
-      <SettingCard bucket={name} title={t('expiry_title')} text={t('expiry_text')} form={settings.expiry}>
-        {#snippet children(values)}
-          <div class="fields">
-            <Field label={t('expiry_days')} {...days} bind:value={values.days} />
-            {#if keepsVersions}<Field label={t('expiry_old_days')} {...days} bind:value={values.oldDays} />{/if}
-            <Field label={t('expiry_prefix')} {...asTyped} placeholder="logs/" bind:value={values.prefix} />
-          </div>
-        {/snippet}
-      </SettingCard>
+      <RuleCard {bucket} setting="lifecycle" />
       <SettingCard
-        bucket={name}
+        {bucket}
         title={t('lock_title')}
         text={t('lock_text')}
         form={settings.lock}
-        barrier={keepsVersions ? '' : t('lock_needs_versions')}
+        barrier={keepsVersions ? '' : ofDrive || t('lock_needs_versions')}
         changed={load}
       >
         {#snippet children(values)}
           <div class="fields">
-            <Field label={t('lock_days')} {...days} required={!bucket?.object_lock} bind:value={values.days} />
+            <Field label={t('lock_days')} {...asCount} required={!bucket?.object_lock} bind:value={values.days} />
             <Choice label={t('lock_mode')} options={modes} bind:value={values.mode} />
           </div>
         {/snippet}
       </SettingCard>
-      <SettingCard bucket={name} title={t('encryption_title')} text={t('encryption_text')} form={settings.encryption}>
+      <SettingCard {bucket} title={t('encryption_title')} text={t('encryption_text')} form={settings.encryption}>
         {#snippet children(values)}
           <label><input type="checkbox" bind:checked={values.on} />{t('encryption_on')}</label>
           {#if values.on}
@@ -113,7 +106,7 @@
         {/snippet}
       </SettingCard>
       <SettingCard
-        bucket={name}
+        {bucket}
         title={t('copies_title')}
         text={t('copies_text')}
         form={settings.copies}
@@ -127,7 +120,7 @@
           <label><input type="checkbox" bind:checked={values.existing} />{t('copies_existing')}</label>
         {/snippet}
       </SettingCard>
-      <SettingCard bucket={name} title={t('events_title')} text={t('events_text')} form={settings.events}>
+      <SettingCard {bucket} title={t('events_title')} text={t('events_text')} form={settings.events}>
         {#snippet children(values)}
           <Field label={t('events_target')} {...asTyped} list="targets" bind:value={values.target} />
           <datalist id="targets">
@@ -146,13 +139,8 @@
           {/if}
         {/snippet}
       </SettingCard>
-      <SettingCard bucket={name} title={t('cors_title')} text={t('cors_text')} form={settings.cors}>
-        {#snippet children(values)}
-          <Field label={t('cors_origins')} {...asTyped} placeholder="https://www.example.com" bind:value={values.origins} />
-          <label><input type="checkbox" bind:checked={values.writes} />{t('cors_writes')}</label>
-        {/snippet}
-      </SettingCard>
-      <SettingCard bucket={name} title={t('website_title')} text={t('website_text')} form={settings.website}>
+      <RuleCard {bucket} setting="cors" />
+      <SettingCard {bucket} title={t('website_title')} text={t('website_text')} form={settings.website}>
         {#snippet children(values)}
           <label><input type="checkbox" bind:checked={values.on} />{t('website_on')}</label>
           {#if values.on}
@@ -164,7 +152,7 @@
           {/if}
         {/snippet}
       </SettingCard>
-      <SettingCard bucket={name} title={t('object_tags')} text={t('tags_text')} form={settings.tags}>
+      <SettingCard {bucket} title={t('object_tags')} text={t('tags_text')} form={settings.tags}>
         {#snippet children(values)}
           <Field label={t('tags_pairs')} {...asTyped} placeholder="team=web, stage=test" bind:value={values.pairs} />
         {/snippet}
@@ -190,15 +178,3 @@
     <p role="status">{t('loading')}</p>
   {/if}
 </Page>
-
-<style>
-  .fields {
-    display: flex;
-    flex-wrap: wrap;
-    align-items: end;
-    gap: var(--gap-3);
-  }
-  .fields > :global(*) {
-    flex: 1 1 12rem;
-  }
-</style>

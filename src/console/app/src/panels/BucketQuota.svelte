@@ -7,7 +7,7 @@
   import Button from '../ui/Button.svelte'
   import ShortForm from '../ui/ShortForm.svelte'
   import SizeField from '../ui/SizeField.svelte'
-  import { t } from '../words/words'
+  import { asSet, bytes, t } from '../words/words'
 
   const { bucket, changed }: { bucket: admin.Bucket; changed: () => Promise<unknown> } = $props()
   let quota = $state(untrack(() => bucket.quota_bytes))
@@ -23,9 +23,22 @@
 {#if bucket.versioning === 'revisions'}
   <p>{t('bucket_quota_drive', { name: bucket.owner })}</p>
 {:else}
-  <p>{t('bucket_quota_text')}</p>
+  <div>
+    <p><strong>{bucket.quota_bytes === null ? t('now_quota_off') : t('quota_of', { used: bytes(bucket.bytes), limit: asSet(bucket.quota_bytes) })}</strong></p>
+    <p class="about">{t('bucket_quota_text')}</p>
+  </div>
   <ShortForm submit={save}>
     <SizeField label={t('user_quota')} bind:bytes={quota} />
     <Button type="submit">{t('save')}</Button>
   </ShortForm>
 {/if}
+
+<style>
+  strong {
+    font-weight: 600;
+  }
+  .about {
+    font-size: var(--text-small);
+    color: var(--ink-soft);
+  }
+</style>

@@ -1,4 +1,4 @@
-<!-- One setting of a bucket: what it does, a form for it, and its S3 document for everything that the form cannot say. -->
+<!-- One setting of a bucket: what holds now, a form or a list of rules, and its S3 document for everything else. -->
 <script lang="ts" generics="T extends object">
   import { onMount, untrack, type Snippet } from 'svelte'
   import * as api from '../api/buckets'
@@ -7,42 +7,47 @@
   import Button from '../ui/Button.svelte'
   import Card from '../ui/Card.svelte'
   import { t } from '../words/words'
-  import { isSame } from './limits'
+  import RuleList from './RuleList.svelte'
+  import type { Rules } from './rules'
   import { listedCards, type Listed } from './SettingCards.svelte'
   import { chosenIn, type Form } from './settings'
+  import { stateOf } from './states'
 
   interface Props {
-    bucket: string
+    bucket: api.Bucket
     title: string
+    /** What the setting is for. */
     text: string
-    form: Form<T>
+    form: Form<T> | Rules<T>
     /** Why the setting cannot be changed, if that is so. */
     barrier?: string
     changed?: () => unknown
-    /** The fields of the form. */
+    /** The fields of the form, or of one rule. */
     children: Snippet<[T]>
   }
   const { bucket, title, text, form, barrier = '', changed, children }: Props = $props()
 
   /** `null` until the first answer. */
   let document = $state<string | null>(null)
+  let draft = $state('')
   let values = $state<T | null>(null)
   const listed = $state<Listed>({ title: untrack(() => title) })
   const cards = listedCards()
   onMount(() => void cards.push(listed))
+  const now = $derived(document === null ? undefined : stateOf(form.setting, document, bucket))
+  $effect(() => void (listed.isOn = now?.isOn))
 
   void load()
   async function load() {
     await attempt(async () => {
-      const found = await api.setting(bucket, form.setting)
-      document = found
-      values = chosenIn(form, found, bucket)
-      listed.isOn = !isSame(values, form.blank)
+      const found = await api.setting(bucket.name, form.setting)
+      document = draft = found
+      values = 'item' in form ? null : chosenIn(form, found, bucket.name)
     })
   }
 
   async function save(wish: string) {
-    const saved = await attempt(async () => (await api.set(bucket, form.setting, wish), true))
+    const saved = await attempt(async () => (await api.set(bucket.name, form.setting, wish), true))
     if (!saved) return
     toasts.say(t('user_saved'))
     await Promise.all([load(), changed?.()])
@@ -50,17 +55,22 @@
 
   function onsubmit(event: SubmitEvent) {
     event.preventDefault()
-    if (values) void save(form.write(values, bucket))
+    if (values && !('item' in form)) void save(form.write(values, bucket.name))
   }
 </script>
 
 <div tabindex="-1" bind:this={listed.element}>
   <Card {title}>
-    <p>{text}</p>
+    <div>
+      <p class={['now', form.setting, { on: now?.isOn }]} aria-live="polite">{now?.text ?? t('loading')}</p>
+      <p class="about">{text}</p>
+    </div>
     {#if barrier}
       <p class="barrier">{barrier}</p>
     {:else if document !== null}
-      {#if values}
+      {#if 'item' in form}
+        <RuleList bucket={bucket.name} {title} kind={form} {document} changed={load} fields={children} />
+      {:else if values}
         <form {onsubmit}>
           {@render children(values)}
           <div><Button type="submit">{t('save')}</Button></div>
@@ -70,8 +80,8 @@
       {/if}
       <details>
         <summary>{t('setting_advanced')}</summary>
-        <textarea aria-label={t('setting_document', { title })} rows="8" spellcheck="false" bind:value={document}></textarea>
-        <Button onclick={() => save(document?.trim() ?? '')}>{t('setting_save_document')}</Button>
+        <textarea aria-label={t('setting_document', { title })} rows="8" spellcheck="false" bind:value={draft}></textarea>
+        <Button onclick={() => save(draft.trim())}>{t('setting_save_document')}</Button>
       </details>
     {/if}
   </Card>
@@ -83,6 +93,29 @@
     display: grid;
     gap: var(--gap-3);
   }
+  .now {
+    font-weight: 600;
+    overflow-wrap: anywhere;
+  }
+  .on {
+    color: var(--good);
+  }
+  .on.policy {
+    color: var(--danger);
+  }
+  .about {
+    font-size: var(--text-small);
+    color: var(--ink-soft);
+  }
+  div :global(.fields) {
+    display: flex;
+    flex-wrap: wrap;
+    align-items: end;
+    gap: var(--gap-3);
+  }
+  div :global(.fields > *) {
+    flex: 1 1 12rem;
+  }
   .barrier {
     padding: var(--gap-2) var(--gap-3);
     font-size: var(--text-small);
@@ -90,7 +123,7 @@
     background: var(--surface-sunken);
     border-radius: var(--radius);
   }
-  form :global(label:has(input[type='checkbox'])) {
+  div :global(label:has(input[type='checkbox'])) {
     display: flex;
     align-items: center;
     gap: var(--gap-2);

@@ -13,6 +13,10 @@ export interface Form<T> {
   write: (values: T, bucket: string) => string
 }
 
+/** Attributes of fields: for names that the browser must not correct, and for a positive number. */
+export const asTyped = { autocomplete: 'off', autocapitalize: 'none', spellcheck: false } as const
+export const asCount = { inputmode: 'numeric', pattern: '[1-9][0-9]*', autocomplete: 'off' } as const
+
 /** Returns what was chosen, or `null` if the form cannot say it. */
 export function chosenIn<T>({ blank, read, write }: Form<T>, document: string, bucket: string): T | null {
   if (isEmpty(document)) return { ...blank }
@@ -61,23 +65,6 @@ export const versions: Form<{ kept: boolean }> = {
   blank: { kept: false },
   read: (document) => ({ kept: textOf(document, 'Status') === 'Enabled' }),
   write: ({ kept }) => element('VersioningConfiguration', text('Status', kept ? 'Enabled' : 'Suspended')),
-}
-
-/** Days are texts, which are empty for none. */
-export const expiry: Form<{ days: string; oldDays: string; prefix: string }> = {
-  setting: 'lifecycle',
-  blank: { days: '', oldDays: '', prefix: '' },
-  read: (document) => ({ days: textOf(document, 'Days'), oldDays: textOf(document, 'NoncurrentDays'), prefix: textOf(document, 'Prefix') }),
-  write: ({ days, oldDays, prefix }) => {
-    const rule = [
-      text('ID', 'expiry'),
-      element('Filter', text('Prefix', prefix)),
-      text('Status', 'Enabled'),
-      ...(days ? [element('Expiration', text('Days', days))] : []),
-      ...(oldDays ? [element('NoncurrentVersionExpiration', text('NoncurrentDays', oldDays))] : []),
-    ]
-    return days || oldDays ? element('LifecycleConfiguration', element('Rule', ...rule)) : ''
-  },
 }
 
 export const lock: Form<{ days: string; mode: string }> = {
@@ -171,20 +158,4 @@ export const website: Form<{ on: boolean; index: string; error: string }> = {
   read: (document) => ({ on: true, index: textOf(document, 'Suffix'), error: textOf(document, 'Key') }),
   write: ({ on, index, error }) =>
     on ? element('WebsiteConfiguration', element('IndexDocument', text('Suffix', index)), error && element('ErrorDocument', text('Key', error))) : '',
-}
-
-export const cors: Form<{ origins: string; writes: boolean }> = {
-  setting: 'cors',
-  blank: { origins: '', writes: false },
-  read: (document) => ({ origins: textsOf(document, 'AllowedOrigin').join(' '), writes: textsOf(document, 'AllowedMethod').includes('PUT') }),
-  write: ({ origins, writes }) => {
-    const allowed = origins.split(/[\s,]+/).filter(Boolean)
-    const rule = [
-      ...allowed.map((origin) => text('AllowedOrigin', origin)),
-      ...['GET', 'HEAD', ...(writes ? ['PUT', 'POST', 'DELETE'] : [])].map((method) => text('AllowedMethod', method)),
-      text('AllowedHeader', '*'),
-      text('ExposeHeader', 'ETag'),
-    ]
-    return allowed.length > 0 ? element('CORSConfiguration', element('CORSRule', ...rule)) : ''
-  },
 }

@@ -4,11 +4,11 @@
   import { Asked, repeat } from '../app/asked.svelte'
   import Button from '../ui/Button.svelte'
   import Card from '../ui/Card.svelte'
-  import Notice from '../ui/Notice.svelte'
   import Waiting from '../ui/Waiting.svelte'
   import { t } from '../words/words'
   import AddMachine from './AddMachine.svelte'
-  import { machinesOf, newestRelease, safetyOf, troublesOf } from './health'
+  import Alarms from './Alarms.svelte'
+  import { machinesNamed, machinesOf, newestRelease, safetyOf } from './health'
   import Machine from './Machine.svelte'
   import Moves from './Moves.svelte'
   import Totals from './Totals.svelte'
@@ -22,7 +22,6 @@
   const machines = $derived(overview.value ? machinesOf(overview.value.cluster, overview.value.status, hosts.value) : [])
   const newest = $derived(newestRelease(machines))
   const behind = $derived(machines.filter(({ release }) => release !== newest))
-  const named = (ids: number[]) => ids.map((id) => t('machine', { id: String(id) })).join(', ')
 </script>
 
 {#snippet steps()}
@@ -37,25 +36,16 @@
 <Waiting answer={overview} />
 {#if overview.value}
   {@const { cluster, status } = overview.value}
-  {@const troubles = troublesOf(cluster, status, hosts.value)}
   <div class="top">
     <p class={{ safe: status.safety.disks_may_fail > 0 }}>{safetyOf(status.safety)}</p>
     <Button weight="main" onclick={() => (adding = true)}>{t('machine_add')}</Button>
   </div>
   <Totals {machines} />
-  <Card title={t('alarms')}>
-    {#each troubles as { text, isUrgent, machines: ids } (text)}
-      <Notice tone={isUrgent ? 'bad' : 'warn'}>
-        <p><strong>{t(isUrgent ? 'alarm_urgent' : 'alarm_later')}{machines.length > 1 && ids.length > 0 ? ` · ${named(ids)}` : ''}</strong><br />{text}</p>
-      </Notice>
-    {/each}
-    {#if !overview.error}<Waiting answer={hosts} />{/if}
-    {#if troubles.length === 0 && hosts.value}<p>{t(hosts.error ? 'alarms_unknown' : 'alarms_none')}</p>{/if}
-  </Card>
+  <Alarms {cluster} {status} {hosts} isOutdated={!!overview.error} />
   <Moves moves={cluster.moves} safety={status.safety} />
   {#if behind.length > 0}
     <Card title={t('upgrade_running')}>
-      <p>{t('upgrade_left', { release: newest, machines: named(behind.map(({ id }) => id)) })}</p>
+      <p>{t('upgrade_left', { release: newest, machines: machinesNamed(behind.map(({ id }) => id)) })}</p>
       {@render steps()}
     </Card>
   {/if}

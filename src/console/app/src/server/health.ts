@@ -34,15 +34,18 @@ export function machinesOf(cluster: Cluster, here: Status, hosts: Host[] | undef
   })
 }
 
-export function safetyOf({ disks_may_fail: disks, hosts_may_fail: hosts, volumes_moving, bytes_moving, seconds_left, room_bytes }: Safety): string {
+export const machinesNamed = (ids: number[]): string => ids.map((id) => t('machine', { id: String(id) })).join(', ')
+
+export function survivalOf({ disks_may_fail: disks, hosts_may_fail: hosts, volumes_moving, bytes_moving, seconds_left }: Safety): string {
   const sentences = [
     disks === 0 ? t('server_fail_none') : t('server_fail_disks', { count: disks }),
     ...(hosts > 0 ? [t('server_fail_hosts', { count: hosts })] : []),
     ...(volumes_moving > 0 ? [t('server_copying', { size: bytes(bytes_moving), left: span(seconds_left) })] : []),
-    t('server_room', { size: bytes(room_bytes) }),
   ]
   return sentences.join(' ')
 }
+
+export const safetyOf = (safety: Safety): string => `${survivalOf(safety)} ${t('server_room', { size: bytes(safety.room_bytes) })}`
 
 /** Returns each trouble once, the urgent ones first. */
 export function troublesOf(cluster: Cluster, here: Status, hosts: Host[] = []): Trouble[] {

@@ -1,17 +1,38 @@
-<!-- A field for a size in GB. If it is empty, there is no size. -->
+<!-- A field for a size, with its unit. If it is empty, there is no size. A size that is not touched stays exact. -->
 <script lang="ts">
   import { untrack } from 'svelte'
+  import { exactly, sizeUnits, t } from '../words/words'
+  import Choice from './Choice.svelte'
   import Field from './Field.svelte'
 
-  const GB = 1e9
   let { label, bytes = $bindable() }: { label: string; bytes: number | null } = $props()
   // Not updated afterwards, because this would change what the user is typing, for example `1.`.
-  const value = untrack(() => (bytes === null ? '' : String(bytes / GB)))
+  const first = untrack(() => (bytes ? exactly(bytes) : { count: bytes, unit: 'GB' }))
+  const units = Object.keys(sizeUnits).filter((name) => /^[MGT]/.test(name) || name === first.unit)
+  let count = first.count
+  let unit = $state(first.unit)
 
-  function oninput(event: Event & { currentTarget: HTMLInputElement }) {
-    const size = event.currentTarget.valueAsNumber
-    bytes = Number.isNaN(size) ? null : Math.round(size * GB)
+  function update() {
+    bytes = count === null ? null : Math.round(count * (sizeUnits[unit] ?? 1))
+  }
+
+  function oninput({ currentTarget: { valueAsNumber } }: Event & { currentTarget: HTMLInputElement }) {
+    count = Number.isNaN(valueAsNumber) ? null : valueAsNumber
+    update()
   }
 </script>
 
-<Field {label} type="number" min="0" step="any" {value} {oninput} />
+<div>
+  <Field {label} type="number" min="0" step="any" value={String(first.count ?? '')} {oninput} />
+  <Choice label={t('size_unit')} options={units.map((name) => [name, name] as const)} bind:value={() => unit, (chosen) => ((unit = chosen), update())} />
+</div>
+
+<style>
+  div {
+    display: grid;
+    flex: 1 1 16rem;
+    grid-template-columns: minmax(0, 1fr) auto;
+    align-items: end;
+    gap: var(--gap-2);
+  }
+</style>

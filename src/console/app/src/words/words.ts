@@ -1,14 +1,16 @@
 // Finds texts in the table and inserts values. All texts of the page come from here.
 import { en } from './en'
+import type { manage } from './en-manage'
 
-export type Word = keyof typeof en
+export type Word = keyof typeof en | keyof typeof manage
 export type Holes = Record<string, string | number>
 
 /** A language needs every text but those for a count of one. */
 export type Table = Partial<Record<Word, string>> & Record<Exclude<Word, `${string}_one`>, string>
 
 const language = navigator.language || 'en'
-let table: Table = en
+const english: Partial<Table> = { ...en }
+let table = english
 let translated = (_code: string, message: string) => message
 
 /** Takes the first of the browser's languages that has a table. English also stays if that cannot be loaded. */
@@ -21,12 +23,19 @@ export async function chooseLanguage(): Promise<void> {
   document.documentElement.lang = 'ko'
 }
 
+/** Waits for a page, and for the English texts for managing, which the first load does without. */
+export async function managing<T>(page: Promise<T>): Promise<T> {
+  const [loaded, words] = await Promise.all([page, import('./en-manage')])
+  Object.assign(english, words.manage)
+  return loaded
+}
+
 /**
  * Returns a text in which `{name}` is replaced by the value `name`. If the value `count` is 1, the key with `_one` at
  * its end is used, if there is one.
  */
 export function t(word: Word, holes: Holes = {}): string {
-  const text = (holes.count === 1 ? table[`${word}_one` as Word] : undefined) ?? table[word] ?? en[word]
+  const text = (holes.count === 1 ? table[`${word}_one` as Word] : undefined) ?? table[word] ?? english[word] ?? word
   return text.replace(/\{(\w+)\}/g, (_, name: string) => shown(holes[name]))
 }
 
@@ -51,6 +60,23 @@ export function bytes(count: number): string {
   return `${value.toLocaleString(language, { maximumFractionDigits: value < 10 && unit > 0 ? 1 : 0 })} ${byteUnits[unit]}`
 }
 
+export const sizeUnits: Record<string, number> = { PB: 1e15, TB: 1e12, GB: 1e9, MB: 1e6, kB: 1e3, B: 1, TiB: 2 ** 40, GiB: 2 ** 30, MiB: 2 ** 20, KiB: 2 ** 10 }
+
+/** Returns a size in the unit in which it is exact with the fewest digits, and at most two after the point. */
+export function exactly(size: number): { count: number; unit: string } {
+  const forms = Object.entries(sizeUnits).map(([unit, each]) => ({ unit, each, count: Number((size / each).toFixed(2)) }))
+  const exact = forms.filter(({ count, each }) => count >= 1 && Math.round(count * each) === size)
+  return exact.sort((one, other) => String(one.count).length - String(other.count).length)[0] ?? { count: size, unit: 'B' }
+}
+
+/** Returns a limit as somebody has set it: 15 GiB, not 16 GB. */
+export function asSet(size: number): string {
+  const { count, unit } = exactly(size)
+  return count < 10_000 ? `${number(count)} ${unit}` : bytes(size)
+}
+
+export const number = (count: number): string => count.toLocaleString(language)
+
 /** Returns a difference of sizes with its sign. */
 export const change = (count: number): string => `${count < 0 ? '−' : '+'}${bytes(Math.abs(count))}`
 
@@ -73,6 +99,7 @@ export const localDay = (time: Date): string => new Date(time.getTime() - time.g
 const monthOnly = new Intl.DateTimeFormat(language, { month: 'long', year: 'numeric' })
 export const month = (ms: number): string => monthOnly.format(ms)
 
+export const timeOfDay = (ms: number): string => timeOnly.format(ms)
 export const clock = (ms: number): string => withSeconds.format(ms)
 
 /** A short form for lists: the time if it was today, otherwise the date. */
