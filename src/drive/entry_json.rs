@@ -1,5 +1,7 @@
 //! Entries, removed entries, revisions and items of the trash, as JSON.
 
+use std::time::Duration;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use onggi_cluster::metadata::object::{ChecksumAlgorithm, ETag};
@@ -111,6 +113,9 @@ pub struct TrashJson {
     pub path: String,
     #[schema(format = DateTime)]
     pub deleted: String,
+    /// From this time on, the server may delete the item permanently.
+    #[schema(format = DateTime)]
+    pub expires: String,
 }
 
 impl EntryJson {
@@ -191,13 +196,15 @@ impl RevisionJson {
 }
 
 impl TrashJson {
-    pub fn new(actor: &Actor, item: &TrashRecord) -> Self {
+    pub fn new(actor: &Actor, item: &TrashRecord, retention: Duration) -> Self {
+        let retention_ms = u64::try_from(retention.as_millis()).unwrap_or(u64::MAX);
         let entry = Entry { path: item.path.clone(), record: item.entry.clone() };
         Self {
             trashed: item.seq.to_string(),
             entry: EntryJson::new(actor, &entry),
             path: item.path.clone(),
             deleted: text_form::time(item.trashed_ms),
+            expires: text_form::time(item.trashed_ms.saturating_add(retention_ms)),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Router of the drive API. Every handler authenticates the caller before it reads the body.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use http::Uri;
@@ -46,6 +47,7 @@ pub struct DriveApi {
 pub struct DriveOptions {
     pub thumbnails: Option<Thumbnails>,
     pub suggests_users: bool,
+    pub trash_retention: Duration,
     pub editor: Option<Editor>,
 }
 
@@ -77,6 +79,10 @@ impl DriveApi {
 
     pub(crate) fn suggests_users(&self) -> bool {
         self.options.suggests_users
+    }
+
+    pub(crate) fn trash_retention(&self) -> Duration {
+        self.options.trash_retention
     }
 
     pub(crate) fn editor(&self) -> Option<&Editor> {
@@ -196,6 +202,7 @@ pub fn operations() -> Vec<UtoipaMethodRouter<DriveApi>> {
         routes!(members::set),
         routes!(members::suggest),
         routes!(members::list),
+        routes!(members::count),
         routes!(members::remove),
         routes!(members::shared_with_me),
         routes!(members::leave),

@@ -42,7 +42,12 @@ pub fn drive(config: &Config, plan: &MemoryPlan) -> DriveOptions {
     let budget = DiskBudget { bytes_max: drive.thumbnail_disk_bytes.0, free_bytes_min };
     let on_disk = OnDisk::new(config.node.data_dir.join("thumbnails"), budget);
     let thumbnails = thumbnails.map(|thumbnails| thumbnails.and_on_disk(on_disk));
-    DriveOptions { thumbnails, suggests_users: drive.suggest_users, editor: Editor::new(&config.office) }
+    DriveOptions {
+        thumbnails,
+        suggests_users: drive.suggest_users,
+        trash_retention: drive.trash_retention,
+        editor: Editor::new(&config.office),
+    }
 }
 
 /// Memory that the disks of a process share, so that more disks need no more memory.

@@ -361,6 +361,7 @@ def test_members(api, document, drive_server):
     for path in ["/members", "/members/a.txt"]:
         api.ask("post", "/members/set", json={"path": path, "user": "emil"})
     assert api.ask("post", "/members/list", json={"path": "/members/a.txt"}).json()["members"]
+    assert api.ask("post", "/members/count", json={"paths": ["/members"]}).json()["counts"] == [1]
     shared = other.ask("post", "/shared/list").json()
     assert [shared["folders"][0]["name"], shared["files"][0]["entry"]["name"]] == ["members", "a.txt"]
     other.ask("post", "/shared/leave", json={"root": shared["files"][0]["root"]})

@@ -174,7 +174,7 @@ pub async fn list_trash(
     let has_more = items.len() > limit;
     items.truncate(limit);
     let cursor = items.last().map(|item| item.seq.to_string());
-    let items = items.iter().map(|item| TrashJson::new(&actor, item)).collect();
+    let items = items.iter().map(|item| TrashJson::new(&actor, item, api.trash_retention())).collect();
     Ok(Json(TrashPage { items, cursor, has_more }))
 }
 

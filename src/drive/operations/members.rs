@@ -4,6 +4,8 @@
 use axum::Json;
 use axum::extract::State;
 use onggi_cluster::metadata::tree::MemberRole;
+use onggi_cluster::metadata::tree::command::At;
+use onggi_services::drive::name;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -13,6 +15,8 @@ use crate::request::{Document, EntryReference, OwnDrive, shared_root};
 use crate::router::DriveApi;
 use crate::text_form;
 use onggi_services::drive::shares::{FolderMember, SharedWithMe};
+
+const COUNTED_PATHS_MAX: usize = 100;
 
 /// A `viewer` can read, an `editor` can also make changes.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, ToSchema)]
@@ -54,6 +58,19 @@ pub struct MemberJson {
 #[derive(Serialize, ToSchema)]
 pub struct Members {
     members: Vec<MemberJson>,
+}
+
+#[derive(Deserialize, ToSchema)]
+pub struct CountMembers {
+    /// At most 100.
+    #[serde(default)]
+    paths: Vec<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct MemberCounts {
+    /// In the order of `paths`. 0 if nothing is at a path.
+    counts: Vec<u64>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -143,6 +160,27 @@ pub async fn list(
 ) -> Result<Json<Members>> {
     let members = api.shares().members(&actor, asked.at()?).await?;
     Ok(Json(Members { members: members.into_iter().map(MemberJson::from).collect() }))
+}
+
+/// Count the members of several folders and files
+#[utoipa::path(
+    post, path = "/members/count", tag = "members", operation_id = "count_members", request_body = CountMembers,
+    responses((status = 200, description = "The numbers, without members of parent folders.", body = MemberCounts)),
+)]
+pub async fn count(
+    State(api): State<DriveApi>,
+    OwnDrive(actor): OwnDrive,
+    Document(asked): Document<CountMembers>,
+) -> Result<Json<MemberCounts>> {
+    if asked.paths.len() > COUNTED_PATHS_MAX {
+        return Err(DriveError::invalid(format!("`paths` can have at most {COUNTED_PATHS_MAX} paths")));
+    }
+    let mut entries = Vec::with_capacity(asked.paths.len());
+    for path in &asked.paths {
+        entries.push(At::Path(name::tree_path(path)?));
+    }
+    let counts = api.shares().count_members(&actor, entries).await?;
+    Ok(Json(MemberCounts { counts: counts.into_iter().map(|members| members as u64).collect() }))
 }
 
 /// Remove a member

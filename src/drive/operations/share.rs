@@ -110,6 +110,9 @@ pub struct List {
 struct ListJson {
     entry: SharedEntryJson,
     role: Role,
+    /// Only for `drop` links: the user who receives the files.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owner: Option<String>,
     entries: Vec<SharedEntryJson>,
     cursor: Option<String>,
     has_more: bool,
@@ -130,7 +133,8 @@ pub async fn list(
     let role = access.link.role;
     if role == LinkRole::Drop {
         let entry = SharedEntryJson::closed(&access.top);
-        let closed = ListJson { entry, role: role.into(), entries: Vec::new(), cursor: None, has_more: false };
+        let owner = Some(access.owner().principal.name.clone());
+        let closed = ListJson { entry, role: role.into(), owner, entries: Vec::new(), cursor: None, has_more: false };
         return Ok(private(Json(closed).into_response()));
     }
     let path = path(&asked.path)?;
@@ -139,6 +143,7 @@ pub async fn list(
     let mut listed = ListJson {
         entry: SharedEntryJson::new(&entry, at.clone()),
         role: role.into(),
+        owner: None,
         entries: Vec::new(),
         cursor: None,
         has_more: false,

@@ -158,6 +158,22 @@ impl DriveService {
         self.read(actor, move |view, tree| tree::query::members(view, tree, folder)).await
     }
 
+    /// Returns the members of each entry, in one read. A missing entry has none.
+    pub(crate) async fn members_of_each(&self, actor: &Actor, entries: Vec<At>) -> Result<Vec<Vec<UserId>>> {
+        self.read(actor, move |view, tree| {
+            let mut each = Vec::with_capacity(entries.len());
+            for at in &entries {
+                let members = match tree::query::find(view, tree, at)? {
+                    Some(found) => tree::query::members(view, tree, found.record.id)?,
+                    None => Vec::new(),
+                };
+                each.push(members.into_iter().map(|(user, _)| user).collect::<Vec<UserId>>());
+            }
+            Ok(each)
+        })
+        .await
+    }
+
     /// Returns the membership of the actor in the folder that they access.
     pub(crate) async fn membership(&self, actor: &Actor) -> Result<Membership> {
         let member = actor.member.clone().ok_or(Error::Refused(Refusal::NotAMember))?;

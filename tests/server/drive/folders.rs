@@ -1,6 +1,8 @@
 //! Folders and the trash.
 
 use serde_json::json;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 use super::client::Client;
 use crate::node::Node;
@@ -29,6 +31,8 @@ async fn folders_move_copy_and_come_back_whole() {
     assert_eq!(ana.get("/a (1)/B/2.txt").await.error(), (404, "not_found".into()));
     let listed = ana.call("/files/list_trash", json!({})).await.ok();
     assert_eq!(listed["items"][0]["path"], "/a (1)");
+    let time = |field: &str| OffsetDateTime::parse(listed["items"][0][field].as_str().unwrap(), &Rfc3339).unwrap();
+    assert_eq!((time("expires") - time("deleted")).whole_days(), 30);
     let back = ana.call("/files/undelete", json!({ "trashed": trashed["trashed"] })).await.ok();
     assert_eq!(back["id"], renamed["id"]);
     let found = ana.call("/files/search", json!({ "query": "2 TXT" })).await.ok();

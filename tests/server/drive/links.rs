@@ -139,6 +139,8 @@ async fn each_role_may_what_it_says() {
         assert_eq!(dropper.put("/a.txt", body).await.ok(), json!({}));
     }
     assert_eq!(dropper.list("").await.ok()["entries"], json!([]));
+    assert_eq!(dropper.list("").await.ok()["owner"], "ana");
+    assert_eq!(file.list("").await.ok().get("owner"), None, "only who gives files learns to whom");
     assert_eq!(dropper.get("/a.txt", &[]).await.error(), denied);
     let paths = ana.paths("/f").await;
     assert_eq!(paths, ["/f/a (1).txt", "/f/a (2).txt", "/f/a.txt", "/f/deep/", "/f/deep/new.txt"]);

@@ -68,6 +68,12 @@ async fn a_shared_folder_has_what_roles_allow() {
     let_in(&ana, "/desk/plans", "ben", "viewer").await;
     let member = enter(&ben, "plans").await;
 
+    let counts = json!({ "paths": ["/desk", "/desk/plans", "/missing", "/b.txt"] });
+    assert_eq!(ana.call("/members/count", counts.clone()).await.ok()["counts"], json!([0, 1, 0, 0]));
+    assert_eq!(ben.call("/members/count", counts).await.ok()["counts"], json!([0, 0, 0, 0]));
+    let too_many = vec!["/desk"; 101];
+    assert_eq!(ana.call("/members/count", json!({ "paths": too_many })).await.error(), because(400, "invalid"));
+
     // A viewer.
     assert_eq!(member.paths().await, ["/a.txt"]);
     assert_eq!(member.get("/a.txt").await.body, "a");

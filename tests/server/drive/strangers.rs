@@ -18,12 +18,13 @@ const GOOGLE: &str = include_str!("../../../src/drive/compat/google.rs");
 /// Routes without a token: their responses are public, or the URL or cursor is the credential.
 const OPEN: [&str; 3] = ["/discovery/v1/apis/drive/v3/rest", "/t/{link}", "/2/files/list_folder/longpoll"];
 /// Operations that cannot name anything of another user.
-const OF_ONESELF: [(Method, &str); 7] = [
+const OF_ONESELF: [(Method, &str); 8] = [
     (Method::GET, "/account"),
     (Method::POST, "/files/create_folder"),
     (Method::POST, "/files/list_starred"),
     (Method::POST, "/files/list_trash"),
     (Method::POST, "/files/upload"),
+    (Method::POST, "/members/count"),
     (Method::POST, "/members/suggest"),
     (Method::POST, "/shared/list"),
 ];

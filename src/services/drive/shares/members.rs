@@ -92,6 +92,13 @@ impl ShareService {
         Ok(named.await?)
     }
 
+    /// Returns for each entry how many members [`Self::members`] would list. A missing entry has none.
+    pub async fn count_members(&self, actor: &Actor, entries: Vec<At>) -> Result<Vec<usize>> {
+        let each = self.drive.members_of_each(actor, entries).await?;
+        let existing = self.names(each.iter().flatten().copied().collect()).await?;
+        Ok(each.iter().map(|users| users.iter().filter(|user| existing.contains_key(*user)).count()).collect())
+    }
+
     pub async fn remove_member(&self, actor: &Actor, at: At, user: &str) -> Result<()> {
         let (folder, member) = futures::try_join!(self.entry_id(actor, at), self.user(user))?;
         self.drive.remove_member(actor, folder, member.id).await?;
