@@ -150,11 +150,40 @@ test('pictures on tiles', async () => {
   await ana.sees('dot.png')
   await ana.page.click('[aria-label="Show as tiles"]')
   await ana.page.waitForFunction(() => document.querySelector('[role=row] img')?.naturalWidth === 1)
+  const [picture, tick] = await Promise.all(['img', '.tick'].map((part) => ana.row('dot.png').locator(part).boundingBox()))
+  assert.ok(tick.y >= picture.y + picture.height, 'the check box covers the picture')
   await ana.presses('Home', 'ArrowRight')
   assert.equal(await ana.page.locator('[role=row][aria-selected=true]').getAttribute('aria-rowindex'), '3')
   await ana.checkAccessibility('tiles')
   await ana.presses('Escape')
   await ana.page.click('[aria-label="Show as a list"]')
+})
+
+test('the trash sorts, says how long it keeps things, and acts on several at once', async () => {
+  const { page } = ana
+  const post = await program(browser, node, 'tidy')
+  await give(file('small.txt', 'a'), file('large.txt', 'a'.repeat(2000)), file('gone.txt', 'bb'))
+  for (const name of ['large.txt', 'small.txt', 'gone.txt']) {
+    await ana.hasUploaded(name)
+    await post('/files/delete', { path: `/${name}` })
+  }
+  await page.goto(`${node.web}/trash`)
+  assert.match(await ana.row('large.txt').textContent(), /30 days left\s*2 kB/)
+  const first = page.locator('[aria-rowindex="2"] .label')
+  assert.match(await first.textContent(), /^gone/)
+  for (const name of [/^small/, /^large/]) {
+    await ana.clicks('Size')
+    assert.match(await first.textContent(), name)
+  }
+  for (const name of ['small.txt', 'large.txt']) await ana.select(name)
+  await ana.clicks('Restore')
+  await ana.row('large.txt').waitFor({ state: 'detached' })
+  await ana.select('gone.txt')
+  await ana.clicks('Delete forever')
+  await ana.clicks('Delete forever')
+  await ana.row('gone.txt').waitFor({ state: 'detached' })
+  assert.equal((await post('/files/metadata', { path: '/small.txt' })).status(), 200)
+  await page.goto(`${node.web}/drive`)
 })
 
 const phone = { viewport: { width: 390, height: 800 }, hasTouch: true, isMobile: true }
@@ -167,6 +196,11 @@ test('a finger that stays chooses, and then taps choose more', async () => {
   await person.row('note.txt').dispatchEvent('pointerup', { pointerType: 'touch' })
   await person.row('letter.txt').tap()
   await person.page.waitForSelector('text=2 selected')
+  assert.deepEqual(await person.page.locator('[role=toolbar] button').allInnerTexts(), ['Download', 'Star', 'Move to …', 'Copy to …', 'Delete'])
+  await person.row('letter.txt').tap()
+  await person.page.locator('[role=toolbar]').getByText('More').tap()
+  await person.clicks('Versions')
+  await person.page.waitForSelector('text=Versions of “note.txt”')
   person.isContent()
   await person.context.close()
 })
@@ -175,7 +209,7 @@ test('a finger that stays chooses, and then taps choose more', async () => {
 const pages = {
   drive: '[role=row][aria-rowindex="2"]',
   shared: 'text=You have no shared links',
-  trash: 'main li',
+  trash: '[role=row][aria-rowindex="2"]',
   devices: 'main li',
   connect: 'pre:has-text("ana--drive")',
   'search?q=note': '[role=row][aria-rowindex="2"]',

@@ -30,7 +30,7 @@ async function isLight(page, name) {
   return light >= LIGHT_FROM
 }
 
-const onBoth = ['text=Upload files', '[type=search]', 'nav >> text=Files', 'nav >> text=Trash', '[role=row] >> text=seen.txt', '[aria-label="Select seen.txt"]']
+const onBoth = ['text=Upload files', '[type=search]', 'nav >> text=Files', 'nav >> text=Recent', 'nav >> text=Photos', '[role=gridcell].modified', '[role=row] >> text=seen.txt', '[aria-label="Select seen.txt"]']
 const ofAccount = ['text=/ used$/', 'select[aria-label=Theme]', 'text=Sign out']
 
 test('there is something to see', async () => {
@@ -43,7 +43,7 @@ for (const colorScheme of ['light', 'dark']) {
     const person = await browser.person({ colorScheme })
     await person.signIn(node, user)
     await person.sees('seen.txt')
-    for (const selector of [...onBoth, ...ofAccount]) await isSeen(person.page, selector)
+    for (const selector of [...onBoth, 'nav >> text=Trash', ...ofAccount]) await isSeen(person.page, selector)
     assert.equal(await isLight(person.page, `desk ${colorScheme}`), colorScheme === 'light')
     await person.context.close()
   })
@@ -54,6 +54,9 @@ for (const colorScheme of ['light', 'dark']) {
     await person.sees('seen.txt')
     for (const selector of onBoth) await isSeen(person.page, selector)
     assert.equal(await isLight(person.page, `phone ${colorScheme}`), colorScheme === 'light')
+    await person.page.click('nav >> text=More')
+    await isSeen(person.page, 'dialog >> text=Trash')
+    await person.page.click('dialog [aria-label=Close]')
     await person.page.click('[aria-label=Account]')
     for (const selector of ofAccount) await isSeen(person.page, `dialog >> ${selector}`)
     await person.checkAccessibility('the account on a phone')

@@ -138,6 +138,94 @@ test('what the browser cannot show says so, and old Korean text is readable', as
   await ana.page.keyboard.press('Escape')
 })
 
+test('a preview fills the window, has an address, and Back closes it', async () => {
+  const { page } = ana
+  await ana.row('4.pdf').getByText('4.pdf').click()
+  await page.waitForSelector('dialog iframe')
+  assert.deepEqual(await page.locator('dialog').boundingBox(), { x: 0, y: 0, ...page.viewportSize() })
+  await ana.clicks('Next')
+  await page.waitForURL('**/drive?preview=/5.txt')
+  await page.goBack()
+  await page.waitForSelector('dialog', { state: 'detached' })
+  assert.equal(await ana.row('4.pdf').getAttribute('aria-selected'), 'true')
+
+  await page.goto(`${node.web}/drive?preview=/5.txt`)
+  for (const [action, title] of [['Share', 'Share “5.txt”'], ['Versions', 'Versions of “5.txt”']]) {
+    await page.getByText('dear reader').waitFor()
+    await ana.clicks(action)
+    await page.getByRole('heading', { name: title }).waitFor()
+    await page.keyboard.press('Escape')
+  }
+  await ana.clicks('Edit')
+  await page.getByLabel('Text of the file').fill('dear writer')
+  await ana.clicks('Save')
+  await page.waitForSelector('dialog pre:text-is("dear writer")')
+  await ana.clicks('Close')
+  assert.equal(page.url(), `${node.web}/drive`)
+})
+
+test('CSV is a table, however it was saved', async () => {
+  const tables = {
+    'a.csv': '\ufeffPrices\r\n\r\nname;price\r\n"jar; ""big""\nand round";1,5\r\nlid;2,5\r\n',
+    'b.csv': `sep=|\n${'1|2\n'.repeat(1500)}`,
+  }
+  await give(...Object.entries(tables).map(([name, text]) => ({ name, mimeType: 'application/vnd.ms-excel', buffer: Buffer.from(text) })))
+  await ana.hasUploaded('b.csv')
+  await ana.row('a.csv').getByText('a.csv').click()
+  await ana.page.waitForSelector('dialog table')
+  assert.deepEqual(await ana.page.locator('dialog td div').allTextContents(), ['name', 'price', 'jar; "big"\nand round', '1,5', 'lid', '2,5'])
+  await ana.checkAccessibility('a table')
+  await ana.page.keyboard.press('ArrowRight')
+  await ana.page.waitForSelector('text=Only the beginning of the file is shown.')
+  assert.deepEqual([await ana.page.locator('dialog th').allTextContents(), await ana.page.locator('dialog tr').count()], [['1', '2'], 1000])
+  await ana.clicks('Close')
+})
+
+/** Opens the editor for a new file with these bytes. Returns how to save it with more text, which returns its bytes. */
+async function edit(name, hex) {
+  const { page } = ana
+  await give({ name, mimeType: 'text/plain', buffer: Buffer.from(hex, 'hex') })
+  await ana.hasUploaded(name)
+  await page.goto(`${node.web}/drive?preview=/${name}`)
+  await page.waitForSelector('dialog pre')
+  await ana.clicks('Edit')
+  const area = page.getByLabel('Text of the file')
+  await area.waitFor()
+  async function saveWith(more) {
+    await area.fill((await area.inputValue()) + more)
+    await ana.clicks('Save')
+    await area.waitFor({ state: 'detached' })
+    await ana.clicks('Close')
+    return (await (await page.request.get(`${node.web}/files/download?path=/${name}`)).body()).toString('hex')
+  }
+  return { area, saveWith }
+}
+
+test('a guessed encoding is edited only when it is confirmed, and stays if it has the characters', async () => {
+  const utf8 = (text) => Buffer.from(text).toString('hex')
+  for (const [name, hex, text, more, saved] of [
+    ['gbk.txt', 'c4e3bac3a3accac0bde7', '你好，世界', '好', 'c4e3bac3a3accac0bde7bac3'],
+    ['big5.txt', 'a741a66ea141a540acc9', '你好，世界', '十', 'a741a66ea141a540acc9a451'],
+    ['sjis.txt', '82b182f182c982bf82cd', 'こんにちは', '옹', utf8('こんにちは옹')],
+  ]) {
+    const { area, saveWith } = await edit(name, hex)
+    assert.deepEqual([await area.inputValue(), await area.isEditable()], [text, false])
+    await ana.clicks('The text is right')
+    assert.equal(await saveWith(more), saved)
+  }
+  await ana.page.waitForSelector('text=“sjis.txt” was saved as UTF-8.')
+})
+
+test('a save keeps the byte order mark and each line end, and damaged text needs another encoding', async () => {
+  assert.equal(await (await edit('utf16.txt', 'fffe61000d00')).saveWith('b\n'), 'fffe61000d0062000d00')
+  assert.equal(await (await edit('mixed.txt', 'efbbbf610d0a620a630d0a')).saveWith('d\n'), 'efbbbf610d0a620a630d0a640d0a')
+  const { area, saveWith } = await edit('damaged.txt', 'efbbbfe9')
+  assert.deepEqual([await area.isEditable(), await ana.page.getByText('The text is right').count()], [false, 0])
+  await ana.page.getByLabel('Encoding').last().selectOption('windows-1252')
+  await ana.clicks('The text is right')
+  assert.equal(await saveWith('€'), 'efbbbfe980')
+})
+
 test('text is edited in place, but not over the change of somebody else', async () => {
   const { page } = ana
   const stored = async (name) => (await page.request.get(`${node.web}/files/download?path=/${encodeURIComponent(name)}`)).text()

@@ -8,7 +8,6 @@
   import Share from './pages/Share.svelte'
   import Shared from './pages/Shared.svelte'
   import SignIn from './pages/SignIn.svelte'
-  import Trash from './pages/Trash.svelte'
   import Dialogs from './panels/Dialogs.svelte'
   import Button from './ui/Button.svelte'
   import Page from './ui/Page.svelte'
@@ -52,7 +51,7 @@
     {:else if route.page === 'photos'}
       {#await import('./pages/Photos.svelte') then { default: Photos }}<Photos />{:catch error}{@render failed(error)}{/await}
     {:else if route.page === 'trash'}
-      <Trash />
+      {#await import('./pages/Trash.svelte') then { default: Trash }}<Trash />{:catch error}{@render failed(error)}{/await}
     {:else if route.page === 'with-me'}
       {#await import('./pages/WithMe.svelte') then { default: WithMe }}<WithMe />{:catch error}{@render failed(error)}{/await}
     {:else if route.page === 'shared'}

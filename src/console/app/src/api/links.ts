@@ -16,6 +16,15 @@ export const update = (id: string, terms: { expires?: string | null; password?: 
   call<ShareLink>('POST', '/links/update', { id, ...terms })
 export const revoke = (id: string) => call('POST', '/links/revoke', { id })
 
+const PAGES_MAX = 10
+
 export async function list(path?: string): Promise<ShareLink[]> {
-  return (await call<{ links: ShareLink[] }>('POST', '/links/list', { path })).links
+  const all: ShareLink[] = []
+  let cursor: string | null | undefined
+  for (let pages = 0; pages < PAGES_MAX && cursor !== null; pages++) {
+    const page: { links: ShareLink[]; cursor: string | null } = await call('POST', '/links/list', { path, cursor })
+    all.push(...page.links)
+    cursor = page.cursor
+  }
+  return all
 }

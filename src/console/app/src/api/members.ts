@@ -28,6 +28,9 @@ export async function list(path: string): Promise<Member[]> {
   return (await call<{ members: Member[] }>('POST', '/members/list', { path })).members
 }
 
+/** Returns the number of members for each of at most 100 paths. */
+export const count = async (paths: string[]) => (await call<{ counts: number[] }>('POST', '/members/count', { paths })).counts
+
 export async function suggest(query: string, signal: AbortSignal): Promise<string[]> {
   return (await call<{ users: string[] }>('POST', '/members/suggest', { query }, signal)).users
 }

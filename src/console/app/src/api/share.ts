@@ -5,6 +5,8 @@ import type { Entry, FileEntry, Role } from './types'
 export interface Shared {
   entry: Entry
   role: Role
+  /** Only for the role `drop`. */
+  owner?: string
   entries: Entry[]
   cursor: string
   has_more: boolean

@@ -67,6 +67,8 @@ export interface TrashItem {
   entry: Entry
   path: string
   deleted: string
+  /** Missing if an older server answers. */
+  expires?: string
 }
 
 export type Role = 'view' | 'edit' | 'drop'

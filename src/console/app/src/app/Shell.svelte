@@ -33,12 +33,12 @@
   const rooms: Room[] = [
     ...(untrack(() => admin) ? [{ page: 'overview', address: '/overview', word: 'nav_overview', icon: 'pulse' } as const] : []),
     { page: 'drive', address: '/drive', word: 'nav_files', icon: 'folder', isFirst: true },
-    { page: 'recent', address: '/recent', word: 'nav_recent', icon: 'clock' },
+    { page: 'recent', address: '/recent', word: 'nav_recent', icon: 'clock', isFirst: true },
     { page: 'starred', address: '/starred', word: 'nav_starred', icon: 'star' },
-    { page: 'photos', address: '/photos', word: 'nav_photos', icon: 'image' },
+    { page: 'photos', address: '/photos', word: 'nav_photos', icon: 'image', isFirst: true },
     { page: 'with-me', address: '/with-me', word: 'nav_with_me', icon: 'people', isFirst: true },
     { page: 'shared', address: '/shared', word: 'nav_shared', icon: 'link' },
-    { page: 'trash', address: '/trash', word: 'nav_trash', icon: 'trash', isFirst: true, take: remove },
+    { page: 'trash', address: '/trash', word: 'nav_trash', icon: 'trash', take: remove },
     { page: 'buckets', address: '/buckets', word: 'nav_buckets', icon: 'bucket', isFirst: true },
     { page: 'devices', address: '/devices', word: 'nav_devices', icon: 'device' },
     { page: 'connect', address: '/connect', word: 'nav_connect', icon: 'plug' },
@@ -330,12 +330,14 @@
     nav .later {
       display: none;
     }
-    nav a,
-    nav button {
+    nav li a,
+    nav li button {
       flex-direction: column;
       gap: 0;
-      padding: var(--gap-1) var(--gap-2);
+      min-width: var(--target);
+      padding: var(--gap-1);
       font-size: 0.6875rem;
+      white-space: nowrap;
     }
     .wide,
     .foot {

@@ -4,13 +4,15 @@ import type { Entry, FileEntry } from '../api/types'
 export type Open =
   | { is: 'new folder' | 'rewind' | 'activity'; folder: string }
   | { is: 'rename' | 'share'; entry: Entry }
-  | { is: 'versions' | 'preview'; entry: FileEntry; among: Entry[] }
+  | { is: 'versions'; entry: FileEntry; among: Entry[] }
   | { is: 'edit'; entry: FileEntry }
   | { is: 'move' | 'copy'; entries: Entry[] }
   | { is: 'keys' }
 
 class Dialogs {
   open = $state.raw<Open | null>(null)
+  /** The list from which the preview was opened. Its file is in the URL. */
+  previewedAmong = $state.raw<Entry[]>([])
   close = (): void => {
     this.open = null
   }

@@ -96,16 +96,52 @@ function decoded(part: string): string {
   }
 }
 
+const previewedNow = () => new URLSearchParams(location.search).get('preview')
+
+/** Returns the URL of the open page with the preview of a file, or without any. */
+function withPreview(path: string | null): string {
+  const others = [...new URLSearchParams(location.search)].filter(([name]) => name !== 'preview')
+  const query = String(new URLSearchParams(path === null ? others : [...others, ['preview', path]]))
+  return location.pathname + (query && `?${query.replaceAll('%2F', '/')}`)
+}
+
 class Router {
   route = $state.raw<Route>(this.#read())
+  /** The path of the file whose preview covers the page. */
+  previewed = $state(previewedNow())
+  #isGoingBack = false
 
   constructor() {
-    addEventListener('popstate', () => (this.route = this.#read()))
+    addEventListener('popstate', () => {
+      const route = this.#read()
+      // The page below a preview keeps its entries and its selection.
+      if (JSON.stringify(route) !== JSON.stringify(this.route)) this.route = route
+      this.previewed = previewedNow()
+      this.#isGoingBack = false
+    })
+  }
+
+  /** All files that one preview shows share an entry of the history, so that Back closes it. */
+  preview(path: string): void {
+    if (this.previewed === null) history.pushState('preview', '', withPreview(path))
+    else history.replaceState(history.state, '', withPreview(path))
+    this.previewed = path
+  }
+
+  closePreview = (): void => {
+    if (history.state !== 'preview') {
+      history.replaceState(null, '', withPreview(null))
+      this.previewed = null
+    } else if (!this.#isGoingBack) {
+      this.#isGoingBack = true
+      history.back()
+    }
   }
 
   go(address: string, options: { replace?: boolean } = {}): void {
     history[options.replace ? 'replaceState' : 'pushState'](null, '', address)
     this.route = this.#read()
+    this.previewed = previewedNow()
   }
 
   /** After a sign-in. An address that names a page is kept. */

@@ -1,23 +1,29 @@
-<!-- The cells of an entry in a grid: icon, name, time of the last change, size. -->
+<!-- The cells of an entry in a grid: icon, name, marks, time of the last change, size. -->
 <script lang="ts">
   import type { Entry } from '../api/types'
   import Icon from '../ui/Icon.svelte'
   import { bytes, harmless, shortDate, t } from '../words/words'
-  import { iconOf, kindOf } from './kind'
+  import FileIcon from './FileIcon.svelte'
+  import { kindOf } from './kind'
   import { modifiedOf, sizeOf } from './order'
   import Picture from './Picture.svelte'
+  import ShareMarks from './ShareMarks.svelte'
+  import type { Marks } from './sharing.svelte'
   import { stars } from './stars.svelte'
 
   interface Props {
     entry: Entry
     chosen: boolean
     place?: string
+    marks?: Marks
+    /** Shown instead of the time of the last change. */
+    time?: string
     /** URLs of a picture that is shown instead of the icon. */
     pictures?: string[]
     name: (event: MouseEvent) => void
     tick: (event: MouseEvent) => void
   }
-  const { entry, chosen, place, pictures = [], name, tick }: Props = $props()
+  const { entry, chosen, place, marks, time, pictures = [], name, tick }: Props = $props()
   const modified = $derived(modifiedOf(entry))
   const size = $derived(sizeOf(entry))
   const shown = $derived(harmless(entry.name))
@@ -26,16 +32,19 @@
 </script>
 
 <div role="gridcell" class="name">
-  <span class={['icon', entry.type, entry.type === 'file' && kindOf(entry)]}><Picture addresses={pictures}><Icon name={iconOf(entry)} /></Picture></span>
+  <span class={['icon', entry.type === 'file' && kindOf(entry)]}><Picture addresses={pictures}><FileIcon {entry} /></Picture></span>
   <button type="button" tabindex="-1" class="label" onclick={name}>
     <span class="stem">{shown.slice(0, shown.length - ending.length)}</span>{ending}{#if place}<small>{harmless(place)}</small>{/if}
   </button>
-  {#if stars.ids.has(entry.id)}<span class="star" role="img" aria-label={t('star_mark')}><Icon name="star" size={16} /></span>{/if}
+  <span class="marks">
+    {#if stars.ids.has(entry.id)}<span class="star" role="img" aria-label={t('star_mark')}><Icon name="star" size={16} /></span>{/if}
+    {#if marks}<ShareMarks {...marks} />{/if}
+  </span>
   <button type="button" tabindex="-1" class="tick" aria-label={t('select', { name: entry.name })} onclick={tick}>
     {#if chosen}<Icon name="check" size={14} />{/if}
   </button>
 </div>
-<div role="gridcell" class="modified">{modified === null ? '' : shortDate(modified)}</div>
+<div role="gridcell" class="modified">{time ?? (modified === null ? '' : shortDate(modified))}</div>
 <div role="gridcell" class="size">{size === null ? '' : bytes(size)}</div>
 
 <style>
@@ -72,11 +81,11 @@
   .star :global(path) {
     fill: currentColor;
   }
-  .icon.folder {
-    color: var(--clay);
-  }
-  .icon.folder :global(path) {
-    fill: var(--clay-tint);
+  .marks {
+    display: flex;
+    flex: none;
+    align-items: center;
+    gap: var(--gap-1);
   }
   .label {
     display: flex;
@@ -139,23 +148,29 @@
   .size {
     text-align: end;
   }
+  /* The time goes below the name. */
   @media (max-width: 40rem) {
     .modified {
-      display: none;
+      position: absolute;
+      inset: auto auto 0.3rem 6rem;
+      font-size: 0.75rem;
+    }
+    :global(.row:not(.tile):has(.modified:not(:empty))) :is(.label, .marks) {
+      padding-block: 0 1.1rem;
     }
   }
 
-  /* Tiles show the picture with the name below it. */
+  /* Tiles show the picture, and below it the check box with the name. */
   :global(.tile) .name {
-    position: relative;
-    flex-direction: column;
+    display: grid;
+    grid-template: minmax(0, 1fr) auto / auto minmax(0, 1fr) auto;
     height: 100%;
     gap: 0;
   }
   :global(.tile) .icon {
-    flex: 1;
+    grid-area: 1 / 1 / 2 / -1;
     width: 100%;
-    min-height: 0;
+    height: 100%;
     background: var(--surface-sunken);
     border-radius: var(--radius);
   }
@@ -170,33 +185,22 @@
     clip-path: polygon(10% 0, 100% 50%, 10% 100%);
     content: '';
   }
-  :global(.tile) .star {
-    position: absolute;
-    inset-block-start: var(--gap-1);
-    inset-inline-end: var(--gap-1);
-    padding: var(--gap-1);
-    background: var(--surface);
-    border-radius: 50%;
-  }
   :global(.tile) small {
     display: none;
   }
   :global(.tile) .icon :global(svg) {
     width: 3.5rem;
     height: 3.5rem;
+  }
+  :global(.tile) .icon :global(path) {
     stroke-width: 1;
   }
   :global(.tile) .label {
-    max-width: 100%;
+    margin-inline: var(--gap-2) var(--gap-1);
+    font-size: var(--text-small);
   }
-  :global(.tile) .tick {
-    position: absolute;
-    inset-block-start: var(--gap-1);
-    inset-inline-start: var(--gap-1);
-    background: var(--surface);
-  }
-  :global(.tile.chosen) .tick {
-    background: var(--clay);
+  :global(.tile) .tick::after {
+    inset-inline-end: calc(-1 * var(--gap-2));
   }
   :global(.tile) .modified,
   :global(.tile) .size {

@@ -11,6 +11,7 @@
   import type { Item } from './EntryMenu.svelte'
   import { columns, type Column, type Order } from './order'
   import { Selection } from './selection.svelte'
+  import { sharing } from './sharing.svelte'
   import { visible, type Layout } from './window'
 
   interface Props {
@@ -27,6 +28,10 @@
     /** Receives local files that are dropped on a folder. */
     receive?: (entry: Entry, data: DataTransfer) => void
     placeOf?: (entry: Entry) => string
+    /** For entries of a drive: marks those that have links or members. */
+    marksShared?: boolean
+    /** Replaces the times of the last change. */
+    times?: { heading: Word; of: (entry: Entry) => string }
     /** Called near the end of the entries, if there are more. */
     more?: () => void
     tiles?: boolean
@@ -35,17 +40,17 @@
     picturesOf?: (entry: Entry) => string[]
     empty: Snippet
   }
-  const { entries, selection, order, sort, open, key, items, dropInto, receive, placeOf, more, tiles = false, isLoading = false, picturesOf, empty }: Props = $props()
+  const { entries, selection, order, sort, open, key, items, dropInto, receive, placeOf, marksShared = false, times, more, tiles = false, isLoading = false, picturesOf, empty }: Props = $props()
 
   const LIST: Layout = { columns: 1, height: 48 }
-  const TILE_WIDTH = 150
-  const TILE_HEIGHT = 168
+  const TILE_WIDTH = 172
+  const TILE_HEIGHT = 176
   const GREY_WIDTHS = [34, 22, 41, 27, 18, 31]
   const HELD_MS = 500
   /** On touch screens, a long press selects an entry, and taps then select others. */
   const byTouch = matchMedia('(hover: none)').matches
   const DRAGGED = 'application/x-onggi-entries'
-  const headings: Record<Column, Word> = { name: 'column_name', modified: 'column_modified', size: 'column_size' }
+  const headings: Record<Column, Word> = $derived({ name: 'column_name', modified: times?.heading ?? 'column_modified', size: 'column_size' })
   const grid = $props.id()
   let scroller = $state<HTMLElement>()
   let scrollTop = $state(0)
@@ -56,7 +61,7 @@
   let holding: ReturnType<typeof setTimeout> | undefined
   let held = false
 
-  const layout = $derived(tiles ? { columns: Math.max(1, Math.floor(width / TILE_WIDTH)), height: TILE_HEIGHT } : LIST)
+  const layout = $derived(tiles ? { columns: Math.max(2, Math.floor(width / TILE_WIDTH)), height: TILE_HEIGHT } : LIST)
   const shown = $derived(visible(scrollTop, height, layout, entries.length))
   const rows = $derived(entries.slice(shown.from, shown.to))
   // `aria-activedescendant` must name an existing row. If the active row is not rendered, the next key scrolls to it.
@@ -66,6 +71,8 @@
   $effect(() => {
     if (shown.to === entries.length) untrack(() => more?.())
   })
+
+  $effect(() => (marksShared ? sharing.watch(rows.map(({ path }) => path)) : undefined))
 
   function sortBy(by: Column) {
     sort?.({ by, down: order?.by === by ? !order.down : false })
@@ -213,7 +220,7 @@
 <!-- A row that was moved or scrolled away is gone, and no longer reports the end of its drag. -->
 <svelte:window ondragend={endDrag} ondrop={endDrag} onpointerup={endDrag} />
 
-<div class="frame">
+<div class="frame" style:--time-width={times ? '13rem' : '9rem'}>
   <div
     id={grid}
     class="grid"
@@ -278,6 +285,8 @@
               {entry}
               {chosen}
               place={placeOf?.(entry)}
+              marks={marksShared ? sharing.of(entry.path) : undefined}
+              time={times?.of(entry)}
               pictures={picturesOf?.(entry)}
               name={(event) => chooseName(event, entry, index)}
               tick={(event) => (event.stopPropagation(), selection.toggle(entries, index))}
@@ -326,7 +335,7 @@
   }
   .row {
     display: grid;
-    grid-template-columns: minmax(0, 1fr) 9rem 6rem;
+    grid-template-columns: minmax(0, 1fr) var(--time-width) 6rem;
     align-items: center;
     gap: var(--gap-3);
     padding: 0 var(--gap-4);
@@ -417,8 +426,8 @@
     .row {
       grid-template-columns: minmax(0, 1fr) 4.5rem;
     }
-    .modified {
-      display: none;
+    .head {
+      grid-template-columns: minmax(0, 1fr) auto 4.5rem;
     }
   }
 </style>

@@ -65,19 +65,20 @@
     .buttons {
       flex: 1 1 100%;
     }
-    .buttons :global(.main) {
-      flex: 1;
+    .buttons {
+      flex-wrap: nowrap;
+      align-items: stretch;
+      gap: var(--gap-1);
     }
-    .buttons :global(button) {
-      padding: 0 var(--gap-3);
-    }
-    /* Buttons with an icon can do without these words. */
-    .buttons :global(.word) {
-      position: absolute;
-      width: 1px;
-      height: 1px;
-      overflow: hidden;
-      clip-path: inset(50%);
+    .buttons > :global(button:has(svg)) {
+      flex: 1 1 auto;
+      flex-direction: column;
+      gap: 0;
+      min-width: var(--target);
+      padding: var(--gap-1) 2px;
+      font-size: 0.6875rem;
+      font-weight: 400;
+      white-space: normal;
     }
   }
 </style>

@@ -58,6 +58,7 @@
     placeOf={(entry) => shared.place(entry.path)}
     tiles={view.tiles}
     {picturesOf}
+    marksShared
   >
     {#snippet empty()}
       {#if !found.loading && !found.error}<Icon name={none.icon} size={40} />{/if}

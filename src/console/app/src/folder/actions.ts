@@ -14,6 +14,7 @@ import { isEditable, kindOf } from './kind'
 import { office } from './office.svelte'
 import { child, isWithin, parentOf } from './path'
 import { shared } from './shared.svelte'
+import { sharing } from './sharing.svelte'
 import { stars } from './stars.svelte'
 
 /** Runs an action, shows its error, and refreshes the lists. */
@@ -25,6 +26,7 @@ export async function attempt<T>(action: () => Promise<T>): Promise<T | undefine
     return undefined
   } finally {
     lookAgain()
+    sharing.changed()
   }
 }
 
@@ -74,7 +76,12 @@ export function open(entry: Entry, among: Entry[]): void {
   if (entry.type === 'folder') return router.go(driveAddress(entry.path))
   const inOffice = kindOf(entry) === 'other' && office.opener(entry)
   if (inOffice) inOffice()
-  else dialogs.open = { is: 'preview', entry, among }
+  else preview(entry, among)
+}
+
+function preview(file: FileEntry, among: Entry[]): void {
+  dialogs.previewedAmong = among
+  router.preview(file.path)
 }
 
 /** Handles the keys that apply to entries wherever they are listed. Returns whether it was one of them. */
@@ -90,7 +97,7 @@ export function pressed(event: KeyboardEvent, entries: Entry[]): boolean {
 }
 
 /** Returns how to open the editor for a file of a drive, if the user can edit it. */
-export const editorOf = (entry: FileEntry) =>
+const editorOf = (entry: FileEntry) =>
   isEditable(entry) && !shared.isForLooking(entry.path) ? () => void (dialogs.open = { is: 'edit', entry }) : undefined
 
 /** Returns what can be done with entries of a drive. `among` are the entries around them. */
@@ -105,9 +112,9 @@ export function menuOf(entries: Entry[], among: Entry[]): Item[] {
   const inOffice = file && office.opener(file)
   const isOfOffice = inOffice && kindOf(file) === 'other'
   const all: (Item | false | undefined)[] = [
-    file && !isOfOffice && { word: 'preview', icon: 'eye', run: () => (dialogs.open = { is: 'preview', entry: file, among }) },
+    file && !isOfOffice && { word: 'preview', icon: 'eye', run: () => preview(file, among) },
     inOffice && { word: isOfOffice ? 'open' : 'office_open', icon: 'text', run: inOffice, isExtra: !isOfOffice },
-    edit && { word: 'edit', icon: 'text', run: edit, isExtra: true },
+    edit && { word: 'edit', icon: 'pen', run: edit, isExtra: true },
     { word: 'download', icon: 'download', run: () => download(entries, { file: files.contentAddress, archive: files.archiveAddress }, isAll) },
     one && !isInFolder && { word: 'show_folder', icon: 'folder', run: () => router.go(driveAddress(parentOf(one.path))), isExtra: true },
     one && !isShared(one.path) && { word: 'share', icon: 'link', run: () => (dialogs.open = { is: 'share', entry: one }) },

@@ -5,7 +5,7 @@ import type { IconName } from '../ui/icons'
 export type Kind = 'image' | 'video' | 'audio' | 'pdf' | 'markdown' | 'text' | 'other'
 
 const textual = /^(text\/|application\/(json|xml|toml|yaml|x-yaml|x-sh|javascript|sql))/
-const textNames = /\.(txt|rs|ts|js|svelte|py|go|c|h|cpp|java|sh|toml|ya?ml|json|xml|csv|log|ini|conf|sql|css|html?)$/i
+const textNames = /\.(txt|rs|ts|js|svelte|py|go|c|h|cpp|java|sh|toml|ya?ml|json|xml|csv|tsv|log|ini|conf|sql|css|html?)$/i
 
 export function kindOf(file: FileEntry): Kind {
   const type = file.mime_type
@@ -21,6 +21,20 @@ const EDITED_BYTES_MAX = 1_000_000
 
 export const isEditable = (file: FileEntry): boolean => ['text', 'markdown'].includes(kindOf(file)) && file.size <= EDITED_BYTES_MAX
 
-const iconsOf: Record<Kind, IconName> = { image: 'image', video: 'media', audio: 'media', pdf: 'text', markdown: 'text', text: 'text', other: 'file' }
+export const isTable = (file: FileEntry): boolean => /\.[ct]sv$/i.test(file.name) || /^text\/(csv|tab-separated-values)/.test(file.mime_type)
 
-export const iconOf = (entry: Entry): IconName => (entry.type === 'folder' ? 'folder' : iconsOf[kindOf(entry)])
+const iconsOf: Record<Kind, IconName> = { image: 'image', video: 'media', audio: 'audio', pdf: 'pdf', markdown: 'text', text: 'text', other: 'file' }
+const iconsByEnding: [RegExp, IconName][] = [
+  [/\.(docx?|odt|rtf|pages|hwpx?)$/i, 'document'],
+  [/\.(xls[xmb]?|ods|numbers|[ct]sv)$/i, 'sheet'],
+  [/\.(pptx?|odp)$/i, 'slides'],
+  [/\.(zip|7z|rar|tar|t?gz|bz2|xz|zst|iso|dmg)$/i, 'archive'],
+  [/\.(rs|[jt]sx?|mjs|svelte|py|rb|php|go|c|h|cpp|cs|java|kt|swift|sh|toml|ya?ml|json|xml|sql|css|html?)$/i, 'code'],
+]
+
+export function iconOf(entry: Entry): IconName {
+  if (entry.type === 'folder') return 'folder'
+  const kind = kindOf(entry)
+  const byEnding = kind === 'text' || kind === 'other' ? iconsByEnding.find(([endings]) => endings.test(entry.name)) : undefined
+  return byEnding?.[1] ?? iconsOf[kind]
+}

@@ -11,12 +11,12 @@ export interface Order {
 const names = new Intl.Collator(undefined, { numeric: true, sensitivity: 'base' })
 
 export function sorted(entries: Iterable<Entry>, order: Order): Entry[] {
-  const direction = order.down ? -1 : 1
-  return [...entries].sort((a, b) => {
-    if (a.type !== b.type) return a.type === 'folder' ? -1 : 1
-    return direction * (compared(a, b, order.by) || names.compare(a.name, b.name))
-  })
+  const compare = inOrder(order)
+  return [...entries].sort((a, b) => (a.type === b.type ? compare(a, b) : a.type === 'folder' ? -1 : 1))
 }
+
+/** Treats folders like files. */
+export const inOrder = ({ by, down }: Order) => (a: Entry, b: Entry) => (down ? -1 : 1) * (compared(a, b, by) || names.compare(a.name, b.name))
 
 export const modifiedOf = (entry: Entry) => (entry.type === 'file' ? (entry.client_modified ?? entry.modified) : entry.created)
 export const sizeOf = (entry: Entry) => (entry.type === 'file' ? entry.size : entry.bytes)

@@ -17,6 +17,8 @@
   import { picturesOf } from '../folder/pictures'
   import { dragged, Selection } from '../folder/selection.svelte'
   import { shared } from '../folder/shared.svelte'
+  import ShareMarks from '../folder/ShareMarks.svelte'
+  import { sharing } from '../folder/sharing.svelte'
   import { view } from '../folder/view.svelte'
   import ViewSwitch from '../folder/ViewSwitch.svelte'
   import Button from '../ui/Button.svelte'
@@ -40,6 +42,9 @@
     ...(home ? [{ title: t('nav_with_me'), address: '/with-me' }] : [{ title: t('files_home'), address: driveAddress(''), drop: dropOn('') }]),
     ...chain(path).map((step) => ({ title: shared.title(step), address: driveAddress(step), drop: dropOn(step) })),
   ])
+  /** Links and members of a folder also reach everything below it. */
+  const above = $derived(['/', ...chain(path)])
+  const marks = $derived(above.map(sharing.of))
   let fileInput = $state<HTMLInputElement>()
   let folderInput = $state<HTMLInputElement>()
 
@@ -68,6 +73,10 @@
     dragged.entries = selection.isDragged && !shared.isForLooking(path) ? chosen : []
     return () => (dragged.entries = [])
   })
+
+  $effect(() => (home ? undefined : sharing.watch(above)))
+
+  const share = () => actions.attempt(async () => (dialogs.open = { is: 'share', entry: await files.metadata(path) }))
 
   function key(event: KeyboardEvent, entries: Entry[]) {
     const control = event.ctrlKey || event.metaKey
@@ -104,11 +113,13 @@
 <h1 class="only-read-aloud">{name}</h1>
 <FolderBar chosen={chosen.length} {steps} items={actions.menuOf(chosen, folder.entries)} isDragging={selection.isDragged}>
   {#snippet tools()}
+    {#if !home}<span class="marks"><ShareMarks hasLink={marks.some(({ hasLink }) => hasLink)} members={Math.max(...marks.map(({ members }) => members))} /></span>{/if}
     <ViewSwitch />
     {#if !shared.isForLooking(path)}<IconButton icon="pulse" label={t('activity')} onclick={() => (dialogs.open = { is: 'activity', folder: path })} />{/if}
   {/snippet}
   {#if !home}
-    <Button title={t('rewind')} onclick={() => (dialogs.open = { is: 'rewind', folder: path })}><Icon name="history" size={18} /><span class="word">{t('rewind')}</span></Button>
+    {#if path}<Button title={t('share_title', { name })} onclick={share}><Icon name="link" size={18} />{t('share')}</Button>{/if}
+    <Button title={t('rewind')} onclick={() => (dialogs.open = { is: 'rewind', folder: path })}><Icon name="history" size={18} /><span class={{ spare: path }}>{t('rewind')}</span></Button>
   {/if}
   {#if !shared.isForLooking(path)}
     <Button onclick={() => (dialogs.open = { is: 'new folder', folder: path })}><Icon name="plus" size={18} /><span class="word">{t('new_folder')}</span></Button>
@@ -136,6 +147,7 @@
   receive={(entry, data) => receive(entry.path, data)}
   tiles={view.tiles}
   {picturesOf}
+  marksShared
   isLoading={folder.loading}
 >
   {#snippet empty()}
@@ -151,6 +163,11 @@
 <DropZone folder={path} {name} />
 
 <style>
+  .marks {
+    display: flex;
+    gap: var(--gap-1);
+    margin-inline: var(--gap-2);
+  }
   .foot {
     padding: var(--gap-2) var(--gap-1) 0;
     color: var(--ink-soft);
@@ -162,5 +179,15 @@
     background: var(--danger-tint);
     border-radius: var(--radius);
     margin-bottom: var(--gap-3);
+  }
+  /* The path needs the space. */
+  @media (40rem < width <= 100rem) {
+    .spare {
+      position: absolute;
+      width: 1px;
+      height: 1px;
+      overflow: hidden;
+      clip-path: inset(50%);
+    }
   }
 </style>

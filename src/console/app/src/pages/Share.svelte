@@ -4,15 +4,17 @@
   import { ApiError } from '../api/http'
   import * as share from '../api/share'
   import type { Entry, FileEntry } from '../api/types'
+  import { router } from '../app/route.svelte'
+  import { toasts } from '../app/toasts.svelte'
   import { download } from '../folder/archives'
   import EntryGrid from '../folder/EntryGrid.svelte'
-  import { iconOf, kindOf } from '../folder/kind'
+  import FileIcon from '../folder/FileIcon.svelte'
+  import { kindOf } from '../folder/kind'
   import { sorted, type Order } from '../folder/order'
-  import { chain, nameOf } from '../folder/path'
+  import { chain, nameOf, parentOf } from '../folder/path'
   import Picture from '../folder/Picture.svelte'
   import { thumbnails, type ThumbnailOf } from '../folder/pictures'
   import { Selection } from '../folder/selection.svelte'
-  import Preview from '../panels/Preview.svelte'
   import Button from '../ui/Button.svelte'
   import Field from '../ui/Field.svelte'
   import Icon from '../ui/Icon.svelte'
@@ -20,6 +22,7 @@
   import Jar from '../ui/Jar.svelte'
   import Toasts from '../ui/Toasts.svelte'
   import { byLink } from '../upload/door'
+  import DropBox from '../upload/DropBox.svelte'
   import { foundInPicker } from '../upload/dropped'
   import DropZone from '../upload/DropZone.svelte'
   import { receive } from '../upload/receive'
@@ -35,7 +38,6 @@
   let path = $state('')
   let password = $state('')
   let problem = $state('')
-  let preview = $state.raw<FileEntry | null>(null)
   let input = $state<HTMLInputElement>()
   const selection = new Selection()
   let order = $state.raw<Order>({ by: 'name', down: false })
@@ -43,6 +45,7 @@
   const addressOf = (at: string, inline: boolean) => share.contentAddress(token, at, inline)
   const thumbnailOf: ThumbnailOf = (file, size) => share.thumbnailAddress(token, file, size)
   const chosen = $derived(selection.entries(entries))
+  const preview = $derived(shown.is === 'open' && router.previewed !== null ? [shown.shared.entry, ...entries].find((entry) => entry.path === router.previewed) : undefined)
   let wantsTiles = $state<boolean>()
   // A folder that has mostly pictures begins as tiles.
   const tiles = $derived(wantsTiles ?? 2 * entries.filter((entry) => entry.type === 'file' && kindOf(entry) === 'image').length > entries.length)
@@ -56,7 +59,8 @@
   }
 
   tray.leadTo(byLink(untrack(() => token)))
-  void load('')
+  const loadFirst = () => load(parentOf(router.previewed ?? ''))
+  void loadFirst()
   $effect(() => {
     if (tray.active === 0 && tray.uploads.length > 0) untrack(() => void load(path))
   })
@@ -84,7 +88,7 @@
     problem = ''
     try {
       await share.unlock(token, password)
-      await load('')
+      await loadFirst()
     } catch (error) {
       const wrong = error instanceof ApiError && (error.status === 401 || error.status === 403)
       problem = wrong ? t('public_wrong') : inWords(error)
@@ -94,7 +98,7 @@
 
   function open(entry: Entry) {
     if (entry.type === 'folder') void load(entry.path)
-    else preview = entry
+    else router.preview(entry.path)
   }
 
   function picked(event: Event & { currentTarget: HTMLInputElement }) {
@@ -119,11 +123,15 @@
         <Field label={t('signin_password')} type="password" required bind:value={password} {problem} />
         <Button type="submit" weight="main">{t('public_unlock')}</Button>
       </form>
-    {:else if shown.is === 'open'}
+    {:else if shown.shared.role === 'drop'}
+      <DropBox owner={shown.shared.owner ?? ''} folder={shown.shared.entry.name || t('files_home')} pick={() => input?.click()} />
+      <input type="file" multiple hidden bind:this={input} onchange={picked} />
+      <DropZone folder="" name={shown.shared.entry.name} />
+    {:else}
       {@const { entry, role } = shown.shared}
       <div class="bar">
         <h1>{harmless(entry.name || nameOf(path))}</h1>
-        {#if role !== 'drop' && entry.type === 'folder'}
+        {#if entry.type === 'folder'}
           <IconButton icon={tiles ? 'menu' : 'tiles'} label={t(tiles ? 'view_list' : 'view_tiles')} onclick={() => (wantsTiles = !tiles)} />
           {#if chosen.length > 0}
             <Button onclick={downloadChosen}><Icon name="download" size={18} />{t('download_chosen', { count: chosen.length })}</Button>
@@ -140,14 +148,12 @@
       {#if entry.type === 'file'}
         <div class="file">
           <p>{bytes(entry.size)}</p>
-          <Button onclick={() => (preview = entry)}><Icon name="eye" size={18} />{t('preview')}</Button>
+          <Button onclick={() => open(entry)}><Icon name="eye" size={18} />{t('preview')}</Button>
           <a class="main" href={addressOf(entry.path, false)} download={entry.name}><Icon name="download" size={18} />{t('download')}</a>
         </div>
         <div class="picture">
-          {#await picturesOfShared(entry) then addresses}<Picture {addresses} alt={harmless(entry.name)}><Icon name={iconOf(entry)} size={72} /></Picture>{/await}
+          {#await picturesOfShared(entry) then addresses}<Picture {addresses} alt={harmless(entry.name)}><FileIcon {entry} size={72} /></Picture>{/await}
         </div>
-      {:else if role === 'drop'}
-        <p>{t('public_drop')}</p>
       {:else}
         {#if path}
           <nav aria-label={t('breadcrumbs')}>
@@ -172,7 +178,11 @@
     {/if}
   </main>
 </div>
-{#if preview}<Preview entry={preview} among={entries} {addressOf} {thumbnailOf} close={() => (preview = null)} />{/if}
+{#if preview?.type === 'file'}
+  {#await import('../panels/Preview.svelte').catch((error) => (router.closePreview(), toasts.failed(error))) then loaded}
+    {#if loaded}<loaded.default entry={preview} among={entries} {addressOf} {thumbnailOf} close={router.closePreview} stepped={open} />{/if}
+  {/await}
+{/if}
 <Tray />
 <Toasts />
 

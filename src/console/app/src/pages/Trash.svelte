@@ -1,112 +1,126 @@
 <!-- Deleted entries, which can be restored. -->
 <script lang="ts">
   import * as files from '../api/files'
-  import type { TrashItem } from '../api/types'
+  import type { Entry, TrashItem } from '../api/types'
   import { toasts } from '../app/toasts.svelte'
   import { attempt } from '../folder/actions'
-  import { iconOf } from '../folder/kind'
-  import { nameOf } from '../folder/path'
+  import EntryGrid from '../folder/EntryGrid.svelte'
+  import EntryMenu, { type Item } from '../folder/EntryMenu.svelte'
+  import { inOrder, sizeOf, type Order } from '../folder/order'
+  import { Selection } from '../folder/selection.svelte'
+  import { shared } from '../folder/shared.svelte'
   import Button from '../ui/Button.svelte'
+  import ConfirmPurge from '../ui/ConfirmPurge.svelte'
   import Icon from '../ui/Icon.svelte'
   import Page from '../ui/Page.svelte'
-  import ConfirmPurge from '../ui/ConfirmPurge.svelte'
-  import { dateTime, t } from '../words/words'
+  import { bytes, shortDate, t } from '../words/words'
 
   const PAGES_MAX = 20
+  const DAY_MS = 86_400_000
+  const selection = new Selection()
   let items = $state.raw<TrashItem[]>([])
+  let hasMore = $state(false)
   let loading = $state(true)
-  let sure = $state.raw<TrashItem | 'all' | null>(null)
+  let order = $state.raw<Order>({ by: 'modified', down: true })
+  let sure = $state.raw<Entry[] | 'all' | null>(null)
 
-  const load = () =>
-    attempt(async () => {
-      const found: TrashItem[] = []
-      let cursor: string | undefined
-      for (let page = 0; page < PAGES_MAX; page++) {
-        const answer = await files.listTrash(cursor)
-        found.push(...answer.items)
-        if (!answer.has_more) break
-        cursor = answer.cursor
-      }
-      items = found
-      loading = false
-    })
-  void load()
+  /** In the list, an entry has the id of its item, and the time of its deletion. */
+  const listed = ({ trashed: id, entry, deleted }: TrashItem): Entry => (entry.type === 'file' ? { ...entry, id, client_modified: deleted } : { ...entry, id, created: deleted })
+  const byId = $derived(new Map(items.map((item) => [item.trashed, item])))
+  const entries = $derived(items.map(listed).sort(inOrder(order)))
+  const chosen = $derived(selection.entries(entries))
+  const total = (some: Entry[]) => bytes(some.reduce((sum, entry) => sum + (sizeOf(entry) ?? 0), 0))
+  const menu: Item[] = [
+    { word: 'trash_restore', icon: 'retry', run: () => void restore(chosen) },
+    { word: 'purge', icon: 'trash', run: () => (sure = chosen), danger: true },
+  ]
 
-  const restore = (item: TrashItem) =>
-    attempt(async () => {
-      const entry = await files.undelete(item.trashed)
-      toasts.say(t('trash_restored', { path: entry.path }))
-      await load()
-    })
+  async function load() {
+    const found: TrashItem[] = []
+    let page: { cursor?: string; has_more: boolean } = { has_more: true }
+    for (let pages = 0; pages < PAGES_MAX && page.has_more; pages++) {
+      const answer = await files.listTrash(page.cursor)
+      found.push(...answer.items)
+      page = answer
+    }
+    items = found
+    hasMore = page.has_more
+  }
+  void attempt(load).then(() => (loading = false))
 
-  function purge(what: TrashItem | 'all') {
+  /** The list also shows what was done before a failure. */
+  function change(action: () => Promise<unknown>) {
+    selection.clear()
     sure = null
-    void attempt(async () => {
-      await (what === 'all' ? files.emptyTrash() : files.purge(what.trashed))
-      await load()
+    return attempt(() => action().finally(load))
+  }
+
+  const restore = (some: Entry[]) =>
+    change(async () => {
+      let path = ''
+      // The last deleted first: a folder must be back before the files that were deleted from it earlier.
+      for (const { id } of some.toSorted((a, b) => Number(b.id) - Number(a.id))) path = (await files.undelete(id)).path
+      toasts.say(some.length === 1 ? t('trash_restored', { path }) : t('held_undone', { count: some.length }))
     })
+
+  const purge = (what: Entry[] | 'all') =>
+    change(async () => {
+      if (what === 'all') await files.emptyTrash()
+      else for (const { id } of what) await files.purge(id)
+    })
+
+  function timeOf({ id }: Entry): string {
+    const item = byId.get(id)
+    if (!item?.expires) return item ? shortDate(item.deleted) : ''
+    const count = Math.round((Date.parse(item.expires) - Date.now()) / DAY_MS)
+    return `${shortDate(item.deleted)} · ${count > 0 ? t('trash_days_left', { count }) : t('trash_last_day')}`
   }
 </script>
 
 <Page title={t('nav_trash')}>
   {#snippet actions()}
-    {#if items.length > 0}<Button danger onclick={() => (sure = 'all')}>{t('trash_purge_all')}</Button>{/if}
+    <div class="buttons">
+      {#if chosen.length > 0}
+        <EntryMenu items={menu} />
+      {:else if entries.length > 0}
+        <Button onclick={() => selection.all(entries)}>{t('select_all')}</Button>
+        <Button danger onclick={() => (sure = 'all')}>{t('trash_purge_all')}</Button>
+      {/if}
+    </div>
   {/snippet}
-  {#if items.length === 0}<p class="none">{loading ? t('loading') : t('trash_empty')}</p>{/if}
-  <ul>
-    {#each items as item (item.trashed)}
-      <li>
-        <span class="icon"><Icon name={iconOf(item.entry)} /></span>
-        <div class="words">
-          <p class="name">{nameOf(item.path)}</p>
-          <p class="from">{item.path} · {t('trash_deleted_at', { date: dateTime(item.deleted) })}</p>
-        </div>
-        <div class="buttons">
-          <Button onclick={() => restore(item)}>{t('trash_restore')}</Button>
-          <Button weight="quiet" danger onclick={() => (sure = item)}>{t('purge')}</Button>
-        </div>
-      </li>
-    {/each}
-  </ul>
+  <EntryGrid
+    {entries}
+    {selection}
+    {order}
+    sort={(wanted) => (order = wanted)}
+    open={(entry) => selection.only(entries, entries.indexOf(entry))}
+    key={(event, some) => event.key === 'Delete' && some.length > 0 && (sure = some)}
+    items={menu}
+    placeOf={(entry) => shared.place(entry.path)}
+    times={{ heading: 'trash_deleted', of: timeOf }}
+    isLoading={loading}
+  >
+    {#snippet empty()}<Icon name="trash" size={40} /><p>{t('trash_empty')}</p>{/snippet}
+  </EntryGrid>
+  <p class="foot" aria-live="polite">
+    {#if chosen.length > 0}{t('selected', { count: chosen.length })} · {total(chosen)}{:else if entries.length > 0}{t(hasMore ? 'trash_some' : 'entries', { count: entries.length })} · {total(entries)}{/if}
+  </p>
 </Page>
 
 {#if sure}
   {@const what = sure}
-  <ConfirmPurge title={what === 'all' ? t('trash_purge_all') : nameOf(what.path)} close={() => (sure = null)} purge={() => purge(what)} />
+  {@const title = what === 'all' ? t('trash_purge_all') : what.length === 1 && what[0] ? what[0].name : t('entries', { count: what.length })}
+  <ConfirmPurge {title} close={() => (sure = null)} purge={() => void purge(what)} />
 {/if}
 
 <style>
-  ul:not(:empty) {
-    background: var(--surface);
-    border: 1px solid var(--line);
-    border-radius: var(--radius-large);
-  }
-  li {
-    display: flex;
-    flex-wrap: wrap;
-    align-items: center;
-    gap: var(--gap-2) var(--gap-3);
-    padding: var(--gap-2) var(--gap-4);
-  }
-  li + li {
-    border-top: 1px solid var(--line);
-  }
-  .icon {
-    display: flex;
-    color: var(--ink-soft);
-  }
-  .words {
-    flex: 1 1 12rem;
-    min-width: 0;
-    overflow-wrap: anywhere;
-  }
   .buttons {
     display: flex;
     gap: var(--gap-2);
-    margin-inline-start: auto;
   }
-  .from,
-  .none {
+  .foot {
+    min-height: 1lh;
+    padding: 0 var(--gap-1);
     font-size: var(--text-small);
     color: var(--ink-soft);
   }

@@ -1,4 +1,5 @@
-<!-- Edits a text file. Invariant: saving never replaces a revision other than the one that was read. -->
+<!-- Edits a text file. Invariants: saving never replaces a revision other than the one that was read, and text can
+     only be changed if all of it was decoded, in an encoding that is certain or that the user has confirmed. -->
 <script lang="ts">
   import * as files from '../api/files'
   import { ApiError, errorOf } from '../api/http'
@@ -17,10 +18,12 @@
   import { send } from '../upload/request'
   import { inWords } from '../words/errors'
   import { t } from '../words/words'
-  import { decoded } from './decode'
+  import { decoded, decodedAs, ENCODINGS, type Decoded } from './decode'
+  import { encoded, fits, withLineFeeds } from './encode'
+  import EncodingChoice from './EncodingChoice.svelte'
 
   const { entry, close }: { entry: FileEntry; close: () => void } = $props()
-  let text = $state('')
+  let chosen = $state.raw<Decoded>()
   let previewing = $state(false)
   let saving = $state(false)
   let leaving = $state(false)
@@ -32,16 +35,14 @@
     const response = await fetch(files.contentAddress(file.id, { rev: file.rev })).catch(() => Promise.reject(new ApiError(0, 'offline', '')))
     if (!response.ok) throw errorOf(response.status, await response.text())
     const content = new Uint8Array(await response.arrayBuffer())
-    const { text: written, encoding } = decoded(content)
-    // Saving would damage what could not be read.
-    if (encoding === 'unknown' || written.includes('\0')) throw new ApiError(400, 'not_text', t('edit_not_possible'))
-    // A text area knows only one kind of line ending.
-    text = written.replace(/\r\n?/g, '\n')
-    const ending = written.includes('\r\n') ? '\r\n' : '\n'
-    const isMixed = text.replaceAll('\n', ending) !== written
-    return { file, encoding, before: text, mark: content.slice(0, 3).join() === '239,187,191' ? '\ufeff' : '', ending, isMixed }
+    return { file, content, found: await decoded(content) }
   })
-  const isChanged = $derived(read.value !== undefined && text !== read.value.before)
+  const original = $derived(chosen ?? read.value?.found)
+  const isCertain = $derived(original !== undefined && original.isIntact && !original.isGuess)
+  const before = $derived(withLineFeeds(original?.text ?? ''))
+  let text = $derived(before)
+  const isChanged = $derived(isCertain && text !== before)
+  const isConverted = $derived(original !== undefined && isCertain && !fits(text, original.encoding))
   const isStale = $derived(refusal instanceof ApiError && [404, 409].includes(refusal.status))
   $effect(() => {
     session.hasUnsavedText = isChanged
@@ -50,18 +51,20 @@
 
   /** `asCopy`: beside the file, if somebody else has changed it. */
   async function save(asCopy = false) {
-    if (!read.value || saving || !isChanged) return
-    const { file, mark, ending } = read.value
+    if (!read.value || !original || saving || !isChanged) return
+    const { file } = read.value
     const query = files.naming(file.path)
     for (const [name, value] of Object.entries({ uploadType: 'media', mode: 'update', rev: file.rev, autorename: String(asCopy) })) query.set(name, value)
     saving = true
     try {
-      const body = new Blob([mark, text.replaceAll('\n', ending)])
-      const answer = await send({ method: 'POST', url: `/files/upload?${query}`, body, headers: { 'Content-Type': file.mime_type }, signal: new AbortController().signal })
+      const { bytes, encoding } = encoded(text, original)
+      const isSame = encoding === original.encoding
+      const type = isSame ? file.mime_type : file.mime_type.replace(/charset=[^;]*/i, 'charset=utf-8')
+      const answer = await send({ method: 'POST', url: `/files/upload?${query}`, body: new Blob([bytes]), headers: { 'Content-Type': type }, signal: new AbortController().signal })
       if (answer.status >= 300) throw errorOf(answer.status, answer.body)
       const { name } = JSON.parse(answer.body) as FileEntry
       close()
-      toasts.say(t('edit_saved', { name }))
+      toasts.say(t(isSame ? 'edit_saved' : 'edit_saved_converted', { name }))
       lookAgain()
     } catch (error) {
       refusal = error
@@ -78,6 +81,7 @@
   }
 
   function focused(area: HTMLTextAreaElement) {
+    if (!isCertain) return
     area.focus()
     area.setSelectionRange(0, 0)
   }
@@ -87,10 +91,17 @@
 
 <Dialog title={entry.name} close={leave} {key} wide>
   <Waiting answer={read} />
-  {#if read.value}
-    {#if read.value.encoding !== 'utf-8'}<Notice tone="warn">{t('edit_encoding', { encoding: read.value.encoding.toUpperCase() })}</Notice>{/if}
-    {#if read.value.isMixed}<Notice tone="warn">{t('edit_line_ends')}</Notice>{/if}
-    <textarea aria-label={t('edit_text')} spellcheck="false" hidden={previewing} readonly={saving} bind:value={text} {@attach focused}></textarea>
+  {#if read.value && original}
+    {@const { content } = read.value}
+    {@const name = ENCODINGS[original.encoding][0]}
+    {#if !original.isIntact}
+      <Notice>{t('edit_damaged', { encoding: name })}</Notice>
+    {:else if original.isGuess}
+      <Notice tone="warn"><p>{t('edit_guessed', { encoding: name })}</p><Button onclick={() => (chosen = { ...original, isGuess: false })}>{t('edit_confirm')}</Button></Notice>
+    {:else if isConverted}
+      <Notice tone="warn">{t('edit_encoding', { encoding: name })}</Notice>
+    {/if}
+    <textarea aria-label={t('edit_text')} spellcheck="false" hidden={previewing} readonly={saving || !isCertain} bind:value={text} {@attach focused}></textarea>
     {#if previewing}
       <div class="shown">{#await import('./Markdown.svelte') then { default: Markdown }}<Markdown {text} />{/await}</div>
     {/if}
@@ -102,6 +113,7 @@
       <Notice>{inWords(refusal)}</Notice>
     {/if}
     <div class="buttons">
+      <span><EncodingChoice encoding={original.encoding} disabled={isChanged} choose={(encoding) => (chosen = { ...decodedAs(content, encoding), isGuess: true })} /></span>
       {#if kindOf(entry) === 'markdown'}<Button onclick={() => (previewing = !previewing)}>{t(previewing ? 'edit' : 'preview')}</Button>{/if}
       <Button onclick={leave}>{t('cancel')}</Button>
       <Button weight="main" disabled={!isChanged} onclick={() => save()}>{t(saving ? 'working' : 'save')}</Button>
@@ -115,7 +127,7 @@
 <style>
   textarea,
   .shown {
-    height: 58dvh;
+    height: 52dvh;
     overflow: auto;
     background: var(--surface-sunken);
     border: 1px solid var(--line-strong);
@@ -128,7 +140,12 @@
   }
   .buttons {
     display: flex;
+    flex-wrap: wrap;
+    align-items: center;
     justify-content: flex-end;
     gap: var(--gap-2);
+  }
+  span {
+    flex: 1 1 auto;
   }
 </style>

@@ -5,6 +5,7 @@
   import { copyText, toasts } from '../app/toasts.svelte'
   import { attempt } from '../folder/actions'
   import Button from '../ui/Button.svelte'
+  import Icon from '../ui/Icon.svelte'
   import QrCode from '../ui/QrCode.svelte'
   import { dateTime, harmless, t } from '../words/words'
   import LinkTerms from './LinkTerms.svelte'
@@ -33,15 +34,15 @@
 <li>
   {#if path}<p class="path">{harmless(link.path ?? t('share_gone'))}</p>{/if}
   {#if link.url}
-    <input type="text" readonly value={link.url} aria-label={t('share_link')} onfocus={(event) => event.currentTarget.select()} />
+    {@const url = link.url}
+    <div class="address">
+      <Button weight="main" onclick={() => copyText(url)}><Icon name="link" size={18} />{t('share_copy')}</Button>
+      <input type="text" readonly value={url} aria-label={t('share_link')} onfocus={(event) => event.currentTarget.select()} />
+    </div>
   {/if}
   <p class="limits">{limits.join(' · ')}</p>
   <div class="buttons">
-    {#if link.url}
-      {@const url = link.url}
-      <Button onclick={() => copyText(url)}>{t('copy_text')}</Button>
-      <Button aria-expanded={scanned} onclick={() => (scanned = !scanned)}>{t('share_qr')}</Button>
-    {/if}
+    {#if link.url}<Button aria-expanded={scanned} onclick={() => (scanned = !scanned)}>{t('share_qr')}</Button>{/if}
     <Button aria-expanded={editing} onclick={() => (editing = !editing)}>{t('edit')}</Button>
     <Button danger onclick={revoke}>{t('share_revoke')}</Button>
   </div>
@@ -60,8 +61,13 @@
     font-weight: 600;
     overflow-wrap: anywhere;
   }
+  .address {
+    display: flex;
+    gap: var(--gap-2);
+  }
   input {
-    min-height: var(--target-small);
+    flex: 1;
+    width: 0;
     padding: 0 var(--gap-2);
     font: var(--text-small) var(--font-mono);
     background: var(--surface-sunken);
@@ -76,5 +82,9 @@
     display: flex;
     flex-wrap: wrap;
     gap: var(--gap-2);
+  }
+  .buttons :global(button) {
+    min-height: var(--target-small);
+    font-size: var(--text-small);
   }
 </style>

@@ -68,6 +68,9 @@
   article :global(h3) {
     font-size: var(--text-title);
   }
+  article :global(h4) {
+    font-size: var(--text-large);
+  }
   article :global(:is(ul, ol)) {
     padding-inline-start: var(--gap-5);
     list-style: revert;
@@ -87,7 +90,7 @@
   pre {
     padding: var(--gap-3);
     overflow-x: auto;
-    background: var(--surface);
+    background: var(--surface-sunken);
     border-radius: var(--radius);
   }
   th,

@@ -27,7 +27,7 @@
   img,
   video {
     max-width: 100%;
-    max-height: 66dvh;
+    max-height: 100cqh;
   }
   :global(.zoomed) img {
     max-width: none;
@@ -39,7 +39,7 @@
   }
   div :global(img) {
     max-width: 100%;
-    max-height: 50dvh;
+    max-height: 75cqh;
   }
   p {
     padding: var(--gap-4);

@@ -1,6 +1,7 @@
 <!-- The members of a shared folder or file, and a form to add one. -->
 <script lang="ts">
   import * as members from '../api/members'
+  import { toasts } from '../app/toasts.svelte'
   import { attempt } from '../folder/actions'
   import Button from '../ui/Button.svelte'
   import Field from '../ui/Field.svelte'
@@ -37,6 +38,13 @@
       await load()
     })
 
+  async function change(member: members.Member, select: HTMLSelectElement) {
+    const changed = await attempt(() => members.set(path, member.user, select.value as members.MemberRole))
+    if (changed) toasts.say(t('user_saved'))
+    else select.value = member.role
+    await load()
+  }
+
   const remove = (name: string) =>
     attempt(async () => {
       await members.remove(path, name)
@@ -44,23 +52,33 @@
     })
 </script>
 
-<ShortForm submit={add}>
-  <Field label={t('member_user')} required autocomplete="off" autocapitalize="none" list={id} bind:value={user} />
-  <datalist {id}>{#each suggested as name (name)}<option value={name}></option>{/each}</datalist>
-  <select aria-label={t('member_role')} bind:value={role}>
-    {#each roles as name (name)}<option value={name}>{t(`member_${name}`)}</option>{/each}
-  </select>
-  <Button type="submit" weight="main">{t('member_add')}</Button>
-</ShortForm>
+<div>
+  <ShortForm submit={add}>
+    <Field label={t('member_user')} required autocomplete="off" autocapitalize="none" list={id} bind:value={user} />
+    <datalist {id}>{#each suggested as name (name)}<option value={name}></option>{/each}</datalist>
+    <select aria-label={t('member_role')} bind:value={role}>
+      {#each roles as name (name)}<option value={name}>{t(`member_${name}`)}</option>{/each}
+    </select>
+    <Button type="submit">{t('member_add')}</Button>
+  </ShortForm>
+</div>
 <ul>
   {#each list as { user, role } (user)}
-    <Row name={user} note={t(`member_${role}`)}>
-      <Button danger aria-label={t('member_remove_user', { name: user })} onclick={() => remove(user)}>{t('member_remove')}</Button>
+    <Row name={user} note="">
+      <select aria-label={t('member_role_of', { name: user })} value={role} onchange={(event) => change({ user, role }, event.currentTarget)}>
+        {#each roles as name (name)}<option value={name}>{t(`member_${name}`)}</option>{/each}
+      </select>
+      <Button weight="quiet" danger aria-label={t('member_remove_user', { name: user })} onclick={() => remove(user)}>{t('member_remove')}</Button>
     </Row>
   {/each}
 </ul>
 
 <style>
+  div :global(form .field),
+  ul :global(li .words) {
+    flex-basis: 5rem;
+    min-width: 0;
+  }
   ul:empty {
     display: none;
   }

@@ -1,9 +1,11 @@
-<!-- Shows a file without leaving the folder. The arrow keys go through its files, and so do swipes on a picture.
+<!-- Shows a file in the whole window. The arrow keys go through the files around it, and so do swipes on a picture.
      Content never becomes part of the page: images and media have their own elements, PDFs a frame, text stays text. -->
 <script lang="ts">
   import * as files from '../api/files'
   import type { Entry, FileEntry } from '../api/types'
-  import { kindOf } from '../folder/kind'
+  import type { Item } from '../folder/EntryMenu.svelte'
+  import FileIcon from '../folder/FileIcon.svelte'
+  import { isTable, kindOf } from '../folder/kind'
   import { previewsOf, thumbnails, type ThumbnailOf } from '../folder/pictures'
   import Button from '../ui/Button.svelte'
   import Dialog from '../ui/Dialog.svelte'
@@ -20,29 +22,31 @@
     close: () => void
     addressOf?: (path: string, inline: boolean) => string
     thumbnailOf?: ThumbnailOf
-    /** Returns how to open the editor for a file, if it can be edited. */
-    editorOf?: (file: FileEntry) => (() => void) | undefined
+    /** Called with the file that is shown instead. */
+    stepped?: (file: FileEntry) => void
+    /** Returns what can be done with a file, besides downloading it. */
+    itemsOf?: (file: FileEntry) => Item[]
     /** Returns how to open a file in the office editor, if that knows its type. */
     officeOf?: (file: FileEntry) => (() => void) | undefined
   }
-  const { entry, among, close, editorOf, officeOf, thumbnailOf, addressOf = (path, inline) => files.contentAddress(path, { inline }) }: Props = $props()
+  const { entry, among, close, stepped, itemsOf, officeOf, thumbnailOf, addressOf = (path, inline) => files.contentAddress(path, { inline }) }: Props = $props()
 
   const list = $derived(among.filter((other) => other.type === 'file'))
-  // svelte-ignore state_referenced_locally
-  let shown = $state.raw(entry)
+  let shown = $derived(entry)
   let zoomed = $state(false)
   const index = $derived(list.findIndex((other) => other.id === shown.id))
   const kind = $derived(kindOf(shown))
-  const edit = $derived(editorOf?.(shown))
   const inOffice = $derived(officeOf?.(shown))
-  const address = $derived(addressOf(shown.path, true))
+  // The revision only makes the browser load a changed file again.
+  const address = $derived(`${addressOf(shown.path, true)}#${shown.rev}`)
   const stills = $derived(thumbnailOf ? thumbnails(shown, thumbnailOf, 'large') : [])
 
   function step(by: number) {
-    const next = list[index + by]
+    const next = index < 0 ? undefined : list[index + by]
     if (!next) return
     shown = next
     zoomed = false
+    stepped?.(next)
   }
 
   const SWIPE_PIXELS = 60
@@ -56,57 +60,96 @@
   }
 
   function key(event: KeyboardEvent) {
-    if (event.target instanceof HTMLMediaElement) return
+    if (event.altKey || event.metaKey || (event.target as Element).matches('video, audio, select, [data-scrolls]')) return
+    // The focus must not leave the dialog with the text that has it.
+    if (['ArrowLeft', 'ArrowRight'].includes(event.key) && (event.target as Element).closest('.stage')) (event.currentTarget as HTMLElement).focus()
     if (event.key === 'ArrowLeft') step(-1)
     if (event.key === 'ArrowRight') step(1)
   }
 </script>
 
-<Dialog title={shown.name} {close} {key} wide>
-  <div class="preview">
-    <div class={['stage', (kind !== 'pdf' || navigator.pdfViewerEnabled) && kind, { zoomed }]}>
-      {#key shown.id}
-        {#if kind === 'image'}
-          <button type="button" class="zoom" onclick={() => (zoomed = !zoomed)} ontouchstart={({ touches }) => (touched = touches.length === 1 ? touches[0] : undefined)} ontouchend={swiped}>
-            <Media {kind} addresses={previewsOf(shown, address, thumbnailOf, zoomed)} name={shown.name} why={thumbnailOf && /hei[cf]/.test(shown.mime_type) ? 'preview_no_heic' : undefined} />
-          </button>
-        {:else if kind === 'video' || kind === 'audio'}
-          <Media {kind} addresses={[address]} {stills} name={shown.name} />
-        {:else if kind === 'pdf' && !navigator.pdfViewerEnabled}
-          <!-- Many phones have no viewer. -->
-          <Media kind="image" addresses={[]} {stills} name={shown.name} />
-        {:else if kind === 'pdf'}
-          <PdfFrame {address} name={shown.name} />
-        {:else if kind === 'text' || kind === 'markdown'}
-          <TextView {address} isMarkdown={kind === 'markdown'} />
-        {:else if inOffice}
-          <Button weight="main" onclick={inOffice}>{t('office_open')}</Button>
-        {:else}
-          <p>{t('preview_none')}</p>
-        {/if}
-      {/key}
+<Dialog title={shown.name} {close} {key} full>
+  <div class="tools">
+    {#if index >= 0 && list.length > 1}
+      <div class="steps">
+        <IconButton icon="left" label={t('preview_previous')} aria-disabled={index === 0} onclick={() => step(-1)} />
+        <span>{t('preview_place', { at: index + 1, count: list.length })}</span>
+        <IconButton icon="right" label={t('preview_next')} aria-disabled={index === list.length - 1} onclick={() => step(1)} />
+      </div>
+    {/if}
+    <div class="actions">
+      {#each itemsOf?.(shown) ?? [] as { word, icon, run } (word)}<Button weight="quiet" onclick={run}><Icon name={icon} size={18} />{t(word)}</Button>{/each}
+      <a href={addressOf(shown.path, false)} download={shown.name} title={bytes(shown.size)}><Icon name="download" size={18} />{t('download')}</a>
     </div>
-    <div class="foot">
-      <IconButton icon="left" label={t('preview_previous')} disabled={index <= 0} onclick={() => step(-1)} />
-      <a href={addressOf(shown.path, false)} download={shown.name}><Icon name="download" size={18} />{t('download')} ({bytes(shown.size)})</a>
-      {#if edit}<Button onclick={edit}><Icon name="pen" size={18} />{t('edit')}</Button>{/if}
-      <IconButton icon="right" label={t('preview_next')} disabled={index < 0 || index >= list.length - 1} onclick={() => step(1)} />
-    </div>
+  </div>
+  <div class={['stage', (kind !== 'pdf' || navigator.pdfViewerEnabled) && kind, { zoomed }]}>
+    {#key address}
+      {#if kind === 'image'}
+        <button type="button" class="zoom" onclick={() => (zoomed = !zoomed)} ontouchstart={({ touches }) => (touched = touches.length === 1 ? touches[0] : undefined)} ontouchend={swiped}>
+          <Media {kind} addresses={previewsOf(shown, address, thumbnailOf, zoomed)} name={shown.name} why={thumbnailOf && /hei[cf]/.test(shown.mime_type) ? 'preview_no_heic' : undefined} />
+        </button>
+      {:else if kind === 'video' || kind === 'audio'}
+        <Media {kind} addresses={[address]} {stills} name={shown.name} />
+      {:else if kind === 'pdf' && !navigator.pdfViewerEnabled}
+        <!-- Many phones have no viewer. -->
+        <Media kind="image" addresses={[]} {stills} name={shown.name} />
+      {:else if kind === 'pdf'}
+        <PdfFrame {address} name={shown.name} />
+      {:else if kind === 'text' || kind === 'markdown'}
+        <TextView {address} form={isTable(shown) ? 'table' : kind} />
+      {:else}
+        <div class="none">
+          <FileIcon entry={shown} size={72} />
+          <p>{bytes(shown.size)}</p>
+          {#if inOffice}<Button weight="main" onclick={inOffice}>{t('office_open')}</Button>{:else}<p>{t('preview_none')}</p>{/if}
+        </div>
+      {/if}
+    {/key}
   </div>
 </Dialog>
 
 <style>
-  .preview {
-    display: grid;
-    gap: var(--gap-3);
+  .tools,
+  .steps,
+  .actions,
+  a {
+    display: flex;
+    align-items: center;
+  }
+  .tools {
+    gap: var(--gap-4);
+    padding-inline-end: var(--gap-3);
+  }
+  .steps {
+    font-size: var(--text-small);
+    font-variant-numeric: tabular-nums;
+    white-space: nowrap;
+    color: var(--ink-soft);
+  }
+  .steps :global([aria-disabled='true']) {
+    cursor: default;
+    opacity: 0.4;
+  }
+  a {
+    gap: var(--gap-2);
+    min-height: var(--target);
+    margin-inline-start: var(--gap-2);
+    padding: 0 var(--gap-4);
+    font-weight: 550;
+    white-space: nowrap;
+    color: var(--on-clay);
+    text-decoration: none;
+    background: var(--clay);
+    border-radius: var(--radius);
   }
   .stage {
+    container-type: size;
     display: grid;
-    place-items: center;
-    height: 66dvh;
+    grid-area: 2 / 1 / 3 / -1;
+    place-items: safe center;
     overflow: auto;
     background: var(--surface-sunken);
-    border-radius: var(--radius);
+    border-top: 1px solid var(--line);
   }
   .zoom {
     display: grid;
@@ -117,6 +160,7 @@
     padding: 0;
     background: none;
     border: 0;
+    outline-offset: -2px;
     cursor: zoom-in;
   }
   .zoomed .zoom {
@@ -130,15 +174,34 @@
     display: block;
     place-items: normal;
   }
-  .foot {
-    display: flex;
-    align-items: center;
-    justify-content: space-between;
-  }
-  a {
-    display: flex;
-    align-items: center;
+  .none {
+    display: grid;
+    justify-items: center;
     gap: var(--gap-2);
-    min-height: var(--target);
+    padding: var(--gap-4);
+    text-align: center;
+    color: var(--ink-soft);
+  }
+  /* The actions go to the bottom, where a thumb reaches them. */
+  @media (max-width: 56rem) {
+    .tools {
+      display: contents;
+    }
+    .actions {
+      grid-area: 3 / 1 / 4 / -1;
+      padding: var(--gap-1);
+      border-top: 1px solid var(--line);
+    }
+    .actions > :global(:is(a, button)) {
+      flex: 1;
+      flex-direction: column;
+      justify-content: center;
+      gap: 0;
+      margin: 0;
+      padding: var(--gap-1);
+      font-size: 0.75rem;
+      color: var(--ink);
+      background: none;
+    }
   }
 </style>

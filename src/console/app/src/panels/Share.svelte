@@ -1,11 +1,14 @@
-<!-- Shares an entry with people or by a link, and lists its links. -->
+<!-- Shares an entry by a link or with people. Its links come first, because copying one is the most common wish. -->
 <script lang="ts">
   import * as links from '../api/links'
   import type { Entry, Role, ShareLink } from '../api/types'
+  import { toasts } from '../app/toasts.svelte'
   import { attempt } from '../folder/actions'
   import Button from '../ui/Button.svelte'
+  import Choice from '../ui/Choice.svelte'
   import Dialog from '../ui/Dialog.svelte'
   import Field from '../ui/Field.svelte'
+  import Icon from '../ui/Icon.svelte'
   import { t } from '../words/words'
   import LinkRow from './LinkRow.svelte'
   import Members from './Members.svelte'
@@ -17,9 +20,13 @@
   let expires = $state('')
   let password = $state('')
   let downloads = $state('')
-  let existing = $state.raw<ShareLink[]>([])
+  let existing = $state.raw<ShareLink[]>()
+  let isAdding = $state(false)
 
-  const load = () => attempt(async () => (existing = await links.list(entry.path)))
+  async function load() {
+    const all = await attempt(() => links.list(entry.path))
+    existing = all?.sort((a, b) => b.created.localeCompare(a.created)) ?? existing ?? []
+  }
   void load()
 
   async function submit(event: SubmitEvent) {
@@ -35,47 +42,55 @@
       }),
     )
     if (!created) return
-    password = ''
+    // Some browsers refuse this long after a click. The new link has a button for it.
+    if (created.url) navigator.clipboard?.writeText(created.url).then(() => toasts.say(t('share_copied')), () => {})
     await load()
+    password = ''
+    isAdding = false
+  }
+
+  /** Enter then copies the link, unless the user is already somewhere else. */
+  function focusCopy(list: HTMLElement) {
+    if (!document.activeElement?.matches('input, select')) list.querySelector('button')?.focus()
   }
 </script>
 
 <Dialog title={t('share_title', { name: entry.name })} {close}>
-  <h3>{t('share_people')}</h3>
-  <Members path={entry.path} />
-  <h3>{t('share_by_link')}</h3>
-  <form onsubmit={submit}>
-    <fieldset>
-      <legend>{t('share_role')}</legend>
-      {#each roles as name (name)}
-        <label><input type="radio" name="role" value={name} bind:group={role} />{t(`role_${name}`)}</label>
-      {/each}
-    </fieldset>
-    <div class="two">
-      <Field label={t('share_expires')} type="date" bind:value={expires} />
-      <Field label={t('share_downloads')} type="number" min="1" bind:value={downloads} />
-    </div>
-    <Field label={t('share_password')} type="password" autocomplete="new-password" bind:value={password} />
-    <Button type="submit" weight="main">{t('share_create')}</Button>
-  </form>
-  {#if existing.length > 0}
-    <h3>{t('share_existing')}</h3>
-    <ul>
-      {#each existing as link (link.id)}<LinkRow {link} changed={load} />{/each}
-    </ul>
+  {#if !existing}
+    <p>{t('loading')}</p>
+  {:else}
+    <h3>{t('share_by_link')}</h3>
+    {#if existing.length > 0}
+      <ul {@attach focusCopy}>
+        {#each existing as link (link.id)}<LinkRow {link} changed={load} />{/each}
+      </ul>
+    {/if}
+    {#if existing.length === 0 || isAdding}
+      <form onsubmit={submit}>
+        <Button type="submit" weight="main"><Icon name="link" size={18} />{t('share_create_copy')}</Button>
+        <Choice label={t('share_role')} bind:value={role} options={roles.map((name) => [name, t(`role_${name}`)] as const)} />
+        <details>
+          <summary>{t('share_terms')}</summary>
+          <div class="terms">
+            <Field label={t('share_expires')} type="date" bind:value={expires} />
+            <Field label={t('share_downloads')} type="number" min="1" bind:value={downloads} />
+            <Field label={t('share_password')} type="password" autocomplete="new-password" bind:value={password} />
+          </div>
+        </details>
+      </form>
+    {:else}
+      <div><Button onclick={() => (isAdding = true)}><Icon name="plus" size={18} />{t('share_another')}</Button></div>
+    {/if}
+    <h3>{t('share_people')}</h3>
+    <Members path={entry.path} />
   {/if}
 </Dialog>
 
 <style>
-  form {
+  form,
+  .terms {
     display: grid;
-    gap: var(--gap-4);
-  }
-  fieldset {
-    display: grid;
-    margin: 0;
-    padding: 0;
-    border: 0;
+    gap: var(--gap-3);
   }
   h3 {
     font-size: 1rem;
@@ -85,27 +100,16 @@
     padding-top: var(--gap-3);
     border-top: 1px solid var(--line);
   }
-  h3 + ul :global(li:first-child) {
+  ul :global(li:first-child) {
     padding-top: 0;
     border-top: 0;
   }
-  legend {
-    padding: 0;
-    font-size: var(--text-small);
-    font-weight: 550;
-    color: var(--ink-soft);
+  ul :global(li:last-child) {
+    padding-bottom: 0;
   }
-  fieldset label {
-    display: flex;
-    align-items: center;
-    gap: var(--gap-2);
-    min-height: var(--target-small);
-    accent-color: var(--clay);
-  }
-  .two {
-    display: grid;
-    grid-template-columns: 1fr 1fr;
-    align-items: end;
-    gap: var(--gap-3);
+  summary {
+    padding-block: var(--gap-2);
+    color: var(--clay);
+    cursor: pointer;
   }
 </style>

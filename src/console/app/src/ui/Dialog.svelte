@@ -4,8 +4,9 @@
   import IconButton from './IconButton.svelte'
   import { harmless, t } from '../words/words'
 
-  type Props = { title: string; close: () => void; key?: (event: KeyboardEvent) => void; side?: boolean; wide?: boolean; children: Snippet }
-  const { title, close, key, side = false, wide = false, children }: Props = $props()
+  /** One that is `full` fills the window, and its children place themselves in its grid. */
+  type Props = { title: string; close: () => void; key?: (event: KeyboardEvent) => void; side?: boolean; wide?: boolean; full?: boolean; children: Snippet }
+  const { title, close, key, side = false, wide = false, full = false, children }: Props = $props()
   const id = $props.id()
 
   const opened = (dialog: HTMLDialogElement) => {
@@ -16,7 +17,7 @@
 
 <dialog
   {@attach opened}
-  class={{ side, wide }}
+  class={{ side, wide, full }}
   aria-labelledby={id}
   onclick={(event) => event.target === event.currentTarget && close()}
   oncancel={(event) => {
@@ -84,8 +85,32 @@
     font-size: var(--text-large);
     overflow-wrap: anywhere;
   }
+  .full {
+    width: 100vw;
+    max-width: none;
+    height: 100dvh;
+    max-height: none;
+    border: 0;
+    border-radius: 0;
+  }
+  .full > .inside {
+    grid-template: auto minmax(0, 1fr) auto / minmax(0, 1fr) auto;
+    gap: 0;
+    height: 100%;
+    padding: 0;
+  }
+  .full > .inside > header {
+    flex-direction: row-reverse;
+    justify-content: flex-end;
+    padding: var(--gap-2);
+  }
+  .full > .inside > header h2 {
+    overflow: hidden;
+    text-overflow: ellipsis;
+    white-space: nowrap;
+  }
   @media (max-width: 40rem) {
-    dialog:not(.side) {
+    dialog:not(.side, .full) {
       width: 100vw;
       max-width: 100vw;
       margin: auto 0 0;
