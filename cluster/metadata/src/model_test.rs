@@ -51,6 +51,7 @@ fn conditions() -> impl Strategy<Value = WriteCondition> {
         1 => Just(WriteCondition::MustNotExist),
         1 => Just(WriteCondition::MustExist),
         1 => (0..3u8).prop_map(|letter| WriteCondition::MustMatch(vec![etag(letter)])),
+        1 => (0..3u8).prop_map(|letter| WriteCondition::MustDiffer(vec![etag(letter)])),
     ]
 }
 

@@ -13,6 +13,10 @@ use crate::object::ETag;
 
 const NAME_BYTES_MAX: usize = limits::NOTIFICATION_TARGET_NAME_BYTES;
 
+/// The events of reads. They are not recorded: the node that served the read sends them.
+pub const OBJECT_GET: &str = "s3:ObjectAccessed:Get";
+pub const OBJECT_HEAD: &str = "s3:ObjectAccessed:Head";
+
 impl EventKind {
     pub const ALL: [Self; 8] = [
         Self::Put,
@@ -39,13 +43,22 @@ impl EventKind {
         }
     }
 
-    /// Whether `pattern` matches the event. It is the name of an event, or of a family of events with `*` at its end.
     pub fn is_named_by(self, pattern: &str) -> bool {
-        match pattern.strip_suffix(":*") {
-            Some(wanted) => self.name().rsplit_once(':').is_some_and(|(family, _)| family == wanted),
-            None => self.name() == pattern,
-        }
+        names_event(pattern, self.name())
     }
+}
+
+/// Whether `pattern` is the name of the event, or of its family with `*` at the end.
+pub fn names_event(pattern: &str, event: &str) -> bool {
+    match pattern.strip_suffix(":*") {
+        Some(wanted) => event.rsplit_once(':').is_some_and(|(family, _)| family == wanted),
+        None => event == pattern,
+    }
+}
+
+/// Returns the names of all events that a rule can ask for.
+pub fn event_names() -> impl Iterator<Item = &'static str> {
+    EventKind::ALL.into_iter().map(EventKind::name).chain([OBJECT_GET, OBJECT_HEAD])
 }
 
 impl NotificationRule {
@@ -61,9 +74,15 @@ impl NotificationRule {
     }
 
     pub fn wants(&self, kind: EventKind, key: &str) -> bool {
-        self.events.iter().any(|pattern| kind.is_named_by(pattern))
-            && key.starts_with(self.prefix())
-            && key.ends_with(self.suffix())
+        self.wants_named(kind.name(), key)
+    }
+
+    pub fn wants_named(&self, event: &str, key: &str) -> bool {
+        self.names(event) && key.starts_with(self.prefix()) && key.ends_with(self.suffix())
+    }
+
+    fn names(&self, event: &str) -> bool {
+        self.events.iter().any(|pattern| names_event(pattern, event))
     }
 
     /// Whether an event can match both rules.
@@ -72,8 +91,7 @@ impl NotificationRule {
         let prefixes_meet = a.starts_with(b) || b.starts_with(a);
         let (a, b) = (self.suffix(), other.suffix());
         let suffixes_meet = a.ends_with(b) || b.ends_with(a);
-        let wants = |rule: &Self, kind: &EventKind| rule.events.iter().any(|pattern| kind.is_named_by(pattern));
-        prefixes_meet && suffixes_meet && EventKind::ALL.iter().any(|kind| wants(self, kind) && wants(other, kind))
+        prefixes_meet && suffixes_meet && event_names().any(|event| self.names(event) && other.names(event))
     }
 
     fn prefix(&self) -> &str {
@@ -246,6 +264,7 @@ mod tests {
         for (a, b, expected) in [
             (rule(created, "", ""), rule(put, "", ""), true),
             (rule(created, "", ""), rule(removed, "", ""), false),
+            (rule(&["s3:ObjectAccessed:*"], "", ""), rule(&["s3:ObjectAccessed:Get"], "", ""), true),
             (rule(created, "a", ""), rule(created, "ab", ""), true),
             (rule(created, "a", ""), rule(created, "b", ""), false),
             (rule(created, "", ".jpg"), rule(created, "", "g"), true),

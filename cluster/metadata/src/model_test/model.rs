@@ -192,6 +192,9 @@ impl Model {
         let current = self.newest_first(bucket, key).next().and_then(|latest| latest.object);
         match (condition, current) {
             (WriteCondition::MustNotExist, Some(_)) => Err(Refusal::PreconditionFailed),
+            (WriteCondition::MustDiffer(known), Some((_, etag))) if known.contains(&etag) => {
+                Err(Refusal::PreconditionFailed)
+            }
             (WriteCondition::MustExist | WriteCondition::MustMatch(_), None) => Err(Refusal::NoSuchKey),
             (WriteCondition::MustMatch(accepted), Some((_, etag))) if !accepted.contains(&etag) => {
                 Err(Refusal::PreconditionFailed)

@@ -118,6 +118,10 @@ pub fn check_condition(condition: &WriteCondition, current: Option<&ETag>) -> Re
         (WriteCondition::MustExist, Some(_)) => Ok(()),
         (WriteCondition::MustMatch(accepted), Some(current)) if accepted.contains(current) => Ok(()),
         (WriteCondition::MustMatch(_), Some(_)) => Err(Refusal::PreconditionFailed),
+        (WriteCondition::MustDiffer(known), Some(current)) if known.contains(current) => {
+            Err(Refusal::PreconditionFailed)
+        }
+        (WriteCondition::MustDiffer(_), _) => Ok(()),
     }
 }
 

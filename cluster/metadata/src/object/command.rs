@@ -140,6 +140,9 @@ pub enum WriteCondition {
     /// If-Match: one of these; a missing key or a delete marker is `NoSuchKey`.
     #[tag(3)]
     MustMatch(Vec<ETag>),
+    /// If-None-Match: none of these; a missing key or a delete marker passes. From level 3 on.
+    #[tag(4)]
+    MustDiffer(Vec<ETag>),
 }
 
 /// The content in a command: as in a record, but a blob outside of volumes comes with the nodes that have it.
