@@ -44,10 +44,29 @@ pub fn stored(policy: &Value) -> Result<String> {
     for statement in statements.iter_mut().filter_map(Value::as_object_mut) {
         // MinIO reads a policy of a bucket as that of a user, too.
         statement.remove("Principal");
+        // Its console writes the elements that a statement does not use, too.
+        let is_unused = |name: &str, value: &Value| match name {
+            "Sid" => value == "",
+            "NotAction" | "NotResource" => value.as_array().is_some_and(Vec::is_empty),
+            "Condition" => value.as_object().is_some_and(|conditions| conditions.is_empty()),
+            _ => false,
+        };
+        statement.retain(|name, value| !is_unused(name, value));
         let actions = statement.get("Action").cloned().unwrap_or_default();
         let is_of_s3 = |action: &Value| action.as_str().is_none_or(|action| action == "*" || action.starts_with("s3:"));
         if list(&actions).next().is_some() && !list(&actions).any(is_of_s3) && !statement.contains_key("NotResource") {
             statement.entry("Resource").or_insert(json!("*"));
+        }
+        let resources = statement.get("Resource").cloned().unwrap_or_default();
+        let buckets: Vec<Value> = list(&resources).filter_map(bucket_of_all_objects).map(Value::from).collect();
+        let may_be_of_bucket =
+            |action: &str| ["*", "Bucket", "Configuration"].iter().any(|part| action.contains(*part));
+        if buckets.iter().any(|bucket| list(&resources).all(|named| named != bucket))
+            && list(&actions).filter_map(Value::as_str).any(may_be_of_bucket)
+        {
+            let (mut copy, all) = (statement.clone(), list(&resources).cloned().chain(buckets).collect::<Value>());
+            copy.extend([("Sid".to_owned(), json!(ADDED)), ("Resource".to_owned(), all)]);
+            added.push(Value::Object(copy));
         }
         let is_deny = statement.get("Effect").is_some_and(|effect| effect == "Deny");
         let of_versions = OF_VERSIONS.iter().filter(|(action, _)| list(&actions).any(|named| named == action));
@@ -65,6 +84,12 @@ pub fn stored(policy: &Value) -> Result<String> {
     );
     statements.extend(added);
     Ok(json!({"Version": "2012-10-17", "Statement": statements}).to_string())
+}
+
+/// In MinIO, `BUCKET/*` stands for the bucket, too. Returns `BUCKET`, unless its wildcards would then match other objects.
+fn bucket_of_all_objects(resource: &Value) -> Option<&str> {
+    let bucket = resource.as_str()?.strip_suffix("/*")?;
+    (!bucket.trim_end_matches('*').contains(['*', '?', '/'])).then_some(bucket)
 }
 
 /// Returns a stored document as its author wrote it.
@@ -139,6 +164,19 @@ mod tests {
         let of = |effect| stored(&policy(json!({"Effect": effect, "Action": "s3:DeleteObject", "Resource": "*"})));
         assert!(of("Deny").unwrap().contains("s3:DeleteObjectVersion"));
         assert!(!of("Allow").unwrap().contains("s3:DeleteObjectVersion"));
+    }
+
+    #[test]
+    fn all_objects_of_a_bucket_include_the_bucket() {
+        let of = |resource: &str| {
+            let statement = json!({"Sid": "", "Effect": "Allow", "Action": ["s3:*"], "NotAction": [],
+                "Resource": [format!("arn:aws:s3:::{resource}")], "NotResource": [], "Condition": {}});
+            let stored = stored(&policy(json!([statement]))).unwrap();
+            Policy::parse_of_identity(&stored).unwrap();
+            stored.matches("arn:aws:s3:::").count() > 1
+        };
+        assert!(of("jars/*") && of("jars-*/*"));
+        assert!(!of("jars/in/*") && !of("*s/*") && !of("jars"));
     }
 
     #[test]
