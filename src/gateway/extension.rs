@@ -1,10 +1,13 @@
 //! Extension: what a layer at the edge adds to a node, such as the endpoints of another store.
 
+use std::sync::Arc;
+
 use futures::future::BoxFuture;
 use http::Request;
 use onggi_admin::router::System;
 use onggi_base::observability::metrics::Metrics;
 use onggi_s3::reply::Reply;
+use onggi_s3::{RequestInfo, S3Api};
 use onggi_services::Services;
 
 use crate::unread_body::RequestBody;
@@ -17,6 +20,14 @@ pub struct Inside<'a> {
     pub metrics: &'a Metrics,
 }
 
+/// What a response needs that goes on after its request was handled.
+pub struct Lasting<'a> {
+    pub services: &'a Services,
+    pub system: Arc<dyn System>,
+    pub s3: &'a S3Api,
+    pub info: &'a RequestInfo,
+}
+
 pub trait Extension: Send + Sync + 'static {
     /// Runs at each start before requests are accepted, and again if the cluster did not answer. It may create root.
     fn prepare<'a>(&'a self, services: &'a Services, cluster_name: &'a str) -> BoxFuture<'a, anyhow::Result<()>>;
@@ -26,6 +37,11 @@ pub trait Extension: Send + Sync + 'static {
 
     /// Answers a health check on the S3 port, also while the node starts or is overloaded.
     fn health(&self, request: &Request<RequestBody>, system: &dyn System) -> Option<Reply>;
+
+    /// Returns whether `stream` takes this request, whose address is one of S3.
+    fn streams(&self, request: &Request<RequestBody>, s3: &S3Api) -> bool;
+
+    fn stream<'a>(&'a self, request: Request<RequestBody>, node: Lasting<'a>) -> BoxFuture<'a, Reply>;
 
     /// Returns whether `answer` takes this path of the S3 port.
     fn owns(&self, path: &str) -> bool;

@@ -5,16 +5,17 @@ use anyhow::Result;
 use futures::future::BoxFuture;
 use http::{HeaderValue, Request, StatusCode};
 use onggi_admin::router::System;
-use onggi_gateway::extension::{Extension, Inside};
+use onggi_gateway::extension::{Extension, Inside, Lasting};
 use onggi_gateway::front::OperationName;
 use onggi_gateway::unread_body::RequestBody;
+use onggi_s3::S3Api;
 use onggi_s3::auth::{AuthOptions, Authenticator};
 use onggi_s3::reply::{self, Reply};
 use onggi_services::Services;
 
 use crate::setup::Setup;
 use crate::survey::Surveys;
-use crate::{admin, metrics};
+use crate::{admin, metrics, watch};
 
 const METRICS: [&str; 3] = ["/minio/v2/metrics/", "/minio/metrics/v3", "/minio/prometheus/metrics"];
 
@@ -61,6 +62,14 @@ impl Extension for Endpoints {
             reply.headers_mut().insert("x-minio-server-status", HeaderValue::from_static("offline"));
         }
         Some(named("health", reply))
+    }
+
+    fn streams(&self, request: &Request<RequestBody>, s3: &S3Api) -> bool {
+        watch::is_asked(request, s3)
+    }
+
+    fn stream<'a>(&'a self, request: Request<RequestBody>, node: Lasting<'a>) -> BoxFuture<'a, Reply> {
+        Box::pin(async move { named("ListenBucketNotification", watch::answer(request, node).await) })
     }
 
     fn owns(&self, path: &str) -> bool {

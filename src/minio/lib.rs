@@ -15,6 +15,7 @@ mod sealed;
 mod setup;
 mod start;
 mod survey;
+mod watch;
 
 pub use endpoints::Endpoints;
 pub use start::Start;

@@ -14,7 +14,7 @@ use onggi_base::observability::access;
 use onggi_base::observability::metrics::Metrics;
 use onggi_gateway::access_log::RequestId;
 use onggi_gateway::connection::ConnectionInfo;
-use onggi_gateway::extension::Inside;
+use onggi_gateway::extension::{Inside, Lasting};
 use onggi_gateway::front::Api;
 use onggi_gateway::s3::info;
 use onggi_gateway::unread_body::RequestBody;
@@ -69,7 +69,15 @@ impl Api for S3Port {
                     let inside = Inside { services: &node.services, system: &*self.system, metrics: &self.metrics };
                     extension.answer(request, inside).await
                 }
-                None => Api::handle(&node.s3, request, id, connection).await,
+                None => match self.system.extension().filter(|extension| extension.streams(&request, &node.s3)) {
+                    Some(extension) => {
+                        let (system, info) = (self.system.clone(), info(id, connection));
+                        extension
+                            .stream(request, Lasting { services: &node.services, system, s3: &node.s3, info: &info })
+                            .await
+                    }
+                    None => Api::handle(&node.s3, request, id, connection).await,
+                },
             },
             None => self.slow_down(&request, id, connection),
         }

@@ -197,6 +197,7 @@ fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
         ),
         ("notifications_waiting", "Events that were not delivered to their targets yet", notifications.waiting),
         ("notifications_dropped", "Events that were dropped because too many were waiting", notifications.dropped),
+        ("notifications_reads_dropped", "Events of reads that no target accepted", node.services.read_events.dropped()),
         ("format_level", "Level of the formats that this node writes for other nodes", u64::from(cluster.level.0)),
         ("nodes", "Members of the cluster", around.nodes),
         ("nodes_up", "Members that are up as seen from this node, including itself", around.nodes_up),

@@ -54,6 +54,10 @@ async fn ask(here: &LocalNode, record: &NodeRecord, question: &HostQuestion) -> 
 fn answer(system: &HostSystem, host: u64, question: &HostQuestion) -> HostAnswer {
     match question {
         HostQuestion::Status => HostAnswer::Status(Box::new(system.status())),
+        HostQuestion::Events(watch, from) => {
+            let from = from.iter().find(|(of, _)| *of == host).map(|(_, from)| *from);
+            HostAnswer::Events(system.live_events().page(watch, from))
+        }
         HostQuestion::Notable => HostAnswer::Notable(system.recent().notable()),
         HostQuestion::Traffic => HostAnswer::Traffic(system.recent().traffic.last_day(unix_ms(SystemTime::now()))),
         HostQuestion::Live(after) => {

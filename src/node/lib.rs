@@ -447,7 +447,7 @@ pub fn check(config: &Config) -> Result<()> {
     for (setting, path) in secrets.iter().filter_map(|(setting, path)| Some((setting, path.as_ref()?))) {
         onggi_base::text::read_file(path).with_context(|| format!("`{setting}`: cannot read {}", path.display()))?;
     }
-    options::services(config).map(drop)
+    options::services(config, Arc::default()).map(drop)
 }
 
 async fn bind(name: &'static str, address: SocketAddr, announced: bool, config: &Config) -> Result<Listener> {

@@ -117,13 +117,14 @@ pub struct StartingNode {
     drive_sync: DriveSyncJob,
     /// Region and delay of the access logs of buckets.
     logs: (String, Duration),
+    webhooks: Arc<Webhooks>,
     follower: Follower,
 }
 
 impl StartingNode {
     /// Waits for the other nodes as long as it takes. Fails if they refuse this node, which is stopped then.
     pub async fn take_place(self, nodes: &LocalNodes) -> Result<()> {
-        let Self { node, member, mesh, registration, mirror, drive_sync, logs, follower } = self;
+        let Self { node, member, mesh, registration, mirror, drive_sync, logs, webhooks, follower } = self;
         let placed = tokio::select! {
             placed = member.take_place() => placed.map(drop).map_err(not_started),
             why = mesh.dismissed() => Err(anyhow!(member::dismissal(&why))),
@@ -148,6 +149,7 @@ impl StartingNode {
             own.spawn("registration", |stop| registration.run(stop));
             own.spawn("region sender", |stop| node.region_sender.clone().run(stop));
             own.spawn("notification sender", |stop| node.notification_sender.clone().run(stop));
+            own.spawn("events of reads", |stop| node.services.read_events.clone().run(webhooks, stop));
             own.spawn("access logs", |stop| node.services.access_logs.clone().run(logs.0, logs.1, stop));
             own.spawn("checks of persons", |stop| node.services.single_sign_on.clone().run(stop));
             own.spawn("mirror", |stop| mirror.run(stop));
@@ -172,7 +174,8 @@ impl LocalNode {
     /// Opens the node on a disk, without waiting for other nodes.
     pub async fn open(parts: &HostParts, disk: OpenDisk) -> Result<StartingNode> {
         let OpenDisk { data_dir, engine } = disk;
-        let (master_key, of_services) = (parts.master_key()?, options::services(&parts.config)?);
+        let (master_key, of_services) =
+            (parts.master_key()?, options::services(&parts.config, parts.system.live_events())?);
         let established = member::establish(&data_dir, &engine, master_key)?;
         let EstablishedIdentity { identity, .. } = &established;
         let identity = identity.clone();
@@ -243,7 +246,8 @@ impl LocalNode {
         let link = Arc::new(region_client);
         let with_home = Arc::new(LinkWithHome { others: link.clone(), home: receiver });
         let region_sender = RegionSender::new(cluster.metadata(), cluster.data(), keys, with_home);
-        let notification_sender = NotificationSender::new(cluster.metadata(), Arc::new(webhooks));
+        let webhooks = Arc::new(webhooks);
+        let notification_sender = NotificationSender::new(cluster.metadata(), webhooks.clone());
         let mirror = MirrorSender::new(cluster.metadata(), secrets, link.clone());
         let drive_sync = DriveSyncJob::new(cluster.metadata(), cluster.data(), link, NAME_RULES);
         let is_catching_up = cluster.was_replaced();
@@ -265,7 +269,7 @@ impl LocalNode {
             stopped: CancellationToken::new(),
         });
         let follower = Follower { node: node.clone(), keys: master_key.clone(), system: parts.system.clone() };
-        Ok(StartingNode { node, member, mesh, registration, mirror, drive_sync, logs, follower })
+        Ok(StartingNode { node, member, mesh, registration, mirror, drive_sync, logs, webhooks, follower })
     }
 
     pub fn has_place(&self) -> bool {

@@ -24,6 +24,7 @@ use onggi_s3::S3Options;
 use onggi_s3::auth::AuthOptions;
 use onggi_services::ServiceOptions;
 use onggi_services::accounts::single_sign_on::SingleSignOnOptions;
+use onggi_services::buckets::live_events::LiveEvents;
 use onggi_services::drive::thumbnails::Thumbnails;
 use onggi_services::drive::thumbnails::on_disk::{DiskBudget, OnDisk};
 use onggi_services::presign::Presigner;
@@ -124,11 +125,12 @@ pub fn cluster(config: &Config, identity: &NodeIdentity, host: ThisHost, data_ke
     }
 }
 
-pub fn services(config: &Config) -> anyhow::Result<ServiceOptions> {
+pub fn services(config: &Config, live_events: Arc<LiveEvents>) -> anyhow::Result<ServiceOptions> {
     let vault = Vault::new(&config.vault).context("set up `[vault]`")?;
     Ok(ServiceOptions {
         key_service: vault.map(|vault| Arc::new(vault) as _),
         single_sign_on: SingleSignOnOptions::new(&config.oidc).context("set up `[oidc]`")?,
+        live_events,
         lifecycle_day: Some(config.s3.lifecycle_day).filter(|day| *day < Duration::from_millis(DAY_MS)),
         ignores_public_acls: !config.s3.public_acls,
     })
@@ -169,6 +171,7 @@ pub fn s3(config: &Config) -> S3Options {
         region: region.unwrap_or(defaults.region),
         ownership,
         auth,
+        always_lists_buckets: config.s3.always_list_buckets,
         cors_origins: config.s3.cors_origins.clone(),
     }
 }

@@ -18,6 +18,7 @@ use onggi_cluster::placement::{LoadReporter, Progress};
 use onggi_cluster::{ClusterStatus, GroupStatus, ReplicationStatus};
 use onggi_gateway::extension::Extension;
 use onggi_gateway::tls::Certificates;
+use onggi_services::buckets::live_events::LiveEvents;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -53,6 +54,7 @@ pub struct HostSystem {
     restart: CancellationToken,
     certificates: Arc<Certificates>,
     recent: Arc<Recent>,
+    live_events: Arc<LiveEvents>,
     damage: Arc<DamageLog>,
     extension: Option<Arc<dyn Extension>>,
 }
@@ -78,6 +80,7 @@ impl HostSystem {
             restart,
             certificates,
             recent,
+            live_events: Arc::default(),
             damage,
             extension,
         }
@@ -85,6 +88,10 @@ impl HostSystem {
 
     pub fn extension(&self) -> Option<&dyn Extension> {
         self.extension.as_deref()
+    }
+
+    pub fn live_events(&self) -> Arc<LiveEvents> {
+        self.live_events.clone()
     }
 
     pub fn damage_log(&self) -> Arc<DamageLog> {

@@ -22,7 +22,7 @@ use onggi_cluster::metadata::bucket::{BucketRecord, Ownership};
 use onggi_services::access::admission::{Admission, RequestSender};
 use onggi_services::access::policy::RequestOrigin;
 use onggi_services::access::standing;
-use onggi_services::{BoxError, BucketName, Principal, Services};
+use onggi_services::{BoxError, BucketName, Principal, Secret, Services};
 
 use crate::auth::body::BodyIntegrity;
 use crate::auth::{AuthOptions, Authenticator, SignedRequest, body_of_anonymous, secret_of, session_token};
@@ -57,6 +57,8 @@ pub struct S3Options {
     pub ownership: Ownership,
     /// Which signatures are accepted.
     pub auth: AuthOptions,
+    /// A key that is denied the list of all buckets gets those that it may list.
+    pub always_lists_buckets: bool,
     /// Origins that may call buckets without CORS rules.
     pub cors_origins: Vec<String>,
 }
@@ -69,6 +71,7 @@ impl Default for S3Options {
             region: "us-east-1".to_owned(),
             ownership: Ownership::Unset,
             auth: AuthOptions::default(),
+            always_lists_buckets: false,
             cors_origins: Vec::new(),
         }
     }
@@ -178,6 +181,43 @@ impl S3Api {
         answer: impl Future<Output = http::Response<B>>,
     ) -> http::Response<B> {
         request.logging_page(&self.services.access_logs, &self.options.region, answer).await
+    }
+
+    pub fn region(&self) -> &str {
+        &self.options.region
+    }
+
+    /// Returns what a request is about. `None` for a website, and for an address that is not valid.
+    pub fn target_of(&self, uri: &Uri, headers: &HeaderMap) -> Option<Target> {
+        let host = host_of(uri, headers);
+        let is_website = website::bucket_of_host(host, &self.options.website_domains).is_some();
+        Target::parse(uri.path(), host, &self.options.domains).ok().filter(|_| !is_website)
+    }
+
+    /// Authenticates a signed request without a body, for an extension that answers it. Returns the secret key, too.
+    pub async fn signer_of(
+        &self,
+        head: &Parts,
+        target: &Target,
+        query: &Query,
+        info: &RequestInfo,
+    ) -> Result<(RequestSender, Secret)> {
+        let (method, uri, headers) = (&head.method, &head.uri, &head.headers);
+        let signed = SignedRequest { method, uri, headers, query, target, now: SystemTime::now() };
+        if body_of_anonymous(&signed)?.is_some() {
+            return Err(ErrorCode::AccessDenied.into());
+        }
+        let (mut principal, mut secret) = (None::<Principal>, None::<Secret>);
+        let token = session_token(headers, query);
+        let (services, found, kept) = (&self.services, &mut principal, &mut secret);
+        let look_up = |access_key| async move {
+            *kept = secret_of(services, access_key, token, found).await?;
+            Ok(kept.clone())
+        };
+        let proven = self.authenticator.authenticate(signed, look_up).await?;
+        let (principal, secret) = principal.zip(secret).ok_or(ErrorCode::AccessDenied)?;
+        access::is_asked_by(&principal.name);
+        Ok((condition_keys::sender(Some(principal), info.origin(), Some(proven.signature), headers), secret))
     }
 
     /// Runs a call of IAM for a person on the web page.

@@ -211,15 +211,9 @@ async fn find_upload(services: &Services, bucket_owner: &Principal, route: &Rout
 /// reach, CreateBucket, and what is not implemented.
 fn in_own_name(sender: RequestSender, route: &Route) -> Result<Admission> {
     let mut admission = sender.in_own_name(route.target.bucket().map_or("", BucketName::as_str))?;
-    match (&mut admission.restricted, route.operation) {
-        (Some(restricted), Operation::CreateBucket) => {
-            restricted.admitted = vec![access_of(route, Action::CreateBucket)?];
-            need_all(restricted, &restricted.admitted)?;
-        }
-        (restricted, Operation::ListBuckets) => {
-            refuse_denied(restricted.as_ref(), &Access::new(Action::ListAllMyBuckets, AskTarget::BUCKET))?;
-        }
-        _ => {}
+    if let (Some(restricted), Operation::CreateBucket) = (&mut admission.restricted, route.operation) {
+        restricted.admitted = vec![access_of(route, Action::CreateBucket)?];
+        need_all(restricted, &restricted.admitted)?;
     }
     Ok(admission)
 }
@@ -456,11 +450,18 @@ pub fn require_unlimited(restricted: Option<&RestrictedCaller>) -> Result<()> {
     }
 }
 
+pub fn refuse_denied_bucket_list(restricted: Option<&RestrictedCaller>) -> Result<()> {
+    refuse_denied(restricted, &Access::new(Action::ListAllMyBuckets, AskTarget::BUCKET))
+}
+
 /// Returns whether a listing of all buckets includes this one.
 pub fn may_see(restricted: Option<&RestrictedCaller>, bucket: &str) -> bool {
     let asks = [("", Action::ListAllMyBuckets), (bucket, Action::ListBucket), (bucket, Action::GetBucketLocation)];
+    // Policies for home folders allow the top level in this form only.
+    let top = || AskTarget::Bucket { prefix: Some(String::new()), delimiter: Some("/".to_owned()) };
     restricted.is_none_or(|restricted| {
         asks.into_iter().any(|(bucket, action)| restricted.key_allows(bucket, &Access::new(action, AskTarget::BUCKET)))
+            || restricted.key_allows(bucket, &Access::new(Action::ListBucket, top()))
     })
 }
 

@@ -25,6 +25,7 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_services::access::admission::RestrictedCaller;
 use onggi_services::access::policy::{Action, Facts};
 use onggi_services::access::{AskedAcl, BucketAccess, CannedAcl};
+use onggi_services::buckets::live_events::{BUCKET_CREATED, BUCKET_REMOVED};
 use onggi_services::{BucketName, Error, Principal, Services};
 
 use crate::api::S3Options;
@@ -161,7 +162,10 @@ pub async fn create_bucket(services: &Services, request: Request) -> Result<Repl
     match services.buckets.create(&request.principal, &bucket, new.clone()).await {
         Err(Error::Refused(Refusal::BucketOwnedByYou))
             if may_be_created_again(services, &request.options, &request.principal, &bucket, &new).await? => {}
-        created => created?,
+        created => {
+            created?;
+            services.live_events.bucket_changed(BUCKET_CREATED, request.principal.user, bucket.as_str());
+        }
     }
     let mut reply = reply::empty(StatusCode::OK);
     reply::insert(reply.headers_mut(), LOCATION, format!("/{bucket}"));
@@ -222,6 +226,7 @@ pub async fn delete_bucket(services: &Services, request: Request) -> Result<Repl
         }
         false => services.buckets.delete(&request.principal, bucket).await?,
     }
+    services.live_events.bucket_changed(BUCKET_REMOVED, request.principal.user, bucket.as_str());
     Ok(reply::empty(StatusCode::NO_CONTENT))
 }
 
@@ -264,6 +269,9 @@ const BUCKETS_MAX: u32 = 10_000;
 
 pub async fn list_buckets(services: &Services, request: Request) -> Result<Reply> {
     let options = &request.options;
+    if !options.always_lists_buckets {
+        authorize::refuse_denied_bucket_list(request.restricted.as_ref())?;
+    }
     let limit = listing::limit(&request.query, "max-buckets", BUCKETS_MAX)?;
     if limit == 0 {
         let message = "Argument max-buckets must be an integer between 1 and 10000";

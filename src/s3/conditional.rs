@@ -100,9 +100,12 @@ pub fn write_condition(headers: &HeaderMap) -> Result<WriteCondition> {
     match (joined(headers, "if-match"), joined(headers, "if-none-match")) {
         (None, None) => Ok(WriteCondition::None),
         (Some(tags), None) => Ok(if_match(&tags)),
-        (None, Some(tags)) if tags.trim() == "*" => Ok(WriteCondition::MustNotExist),
-        // AWS only accepts `*` here, and never both headers.
-        (None | Some(_), Some(_)) => Err(S3Error::header_not_implemented("If-None-Match")),
+        // AWS only accepts `*` here. RFC 9110 §13.1.2 allows tags, too.
+        (None, Some(tags)) => Ok(match ETagList::parse(&tags) {
+            ETagList::Any => WriteCondition::MustNotExist,
+            ETagList::Tags(tags) => WriteCondition::MustDiffer(tags),
+        }),
+        (Some(_), Some(_)) => Err(S3Error::header_not_implemented("If-None-Match")),
     }
 }
 
@@ -229,9 +232,12 @@ mod tests {
         let tags = vec![parse(OURS).unwrap()];
         assert_eq!(condition(&[("if-match", OURS)]).unwrap(), WriteCondition::MustMatch(tags));
         assert_eq!(condition(&[("if-match", "\"foreign\"")]).unwrap(), WriteCondition::MustMatch(vec![]));
+        assert_eq!(
+            condition(&[("if-none-match", OURS)]).unwrap(),
+            WriteCondition::MustDiffer(vec![parse(OURS).unwrap()])
+        );
         for pairs in [
-            [("if-none-match", OURS)].as_slice(),
-            &[("if-none-match", "*"), ("if-match", "*")],
+            [("if-none-match", "*"), ("if-match", "*")].as_slice(),
             &[("if-modified-since", SAME)],
             &[("if-unmodified-since", SAME)],
         ] {

@@ -2,36 +2,52 @@
 //! the two additional names that receivers for MinIO read.
 
 use onggi_base::http::{etag, timestamp};
+use onggi_cluster::id::UserId;
 use onggi_cluster::notification::Event;
 use onggi_services::account_id;
+use onggi_services::buckets::live_events::BucketEvent;
 use serde_json::{Value, json};
 
 pub fn event_message(event: &Event, region: &str) -> Value {
     let record = &event.record;
-    let (bucket, key) = (&record.bucket, &record.key);
-    let mut object = json!({"key": encoded(key), "sequencer": format!("{:016x}", event.clock)});
-    if let Some(bytes) = record.bytes {
+    let told = BucketEvent {
+        name: record.kind.name().to_owned(),
+        time_ms: record.time_ms,
+        owner: event.user.0,
+        bucket: record.bucket.clone(),
+        key: record.key.clone(),
+        version: record.version.map(|version| version.to_string()),
+        bytes: record.bytes,
+        etag: record.etag.as_ref().map(etag::bare),
+    };
+    message_of(&told, &record.rule, event.clock, region)
+}
+
+/// `rule` is the id of the rule that asked for the event.
+pub fn message_of(event: &BucketEvent, rule: &str, sequencer: u64, region: &str) -> Value {
+    let (name, bucket, key) = (&event.name, &event.bucket, &event.key);
+    let mut object = json!({"key": encoded(key), "sequencer": format!("{sequencer:016x}")});
+    if let Some(bytes) = event.bytes {
         object["size"] = bytes.into();
     }
-    if let Some(etag) = &record.etag {
-        object["eTag"] = etag::bare(etag).into();
+    if let Some(etag) = &event.etag {
+        object["eTag"] = etag.as_str().into();
     }
-    if let Some(version) = &record.version {
-        object["versionId"] = version.to_string().into();
+    if let Some(version) = &event.version {
+        object["versionId"] = version.as_str().into();
     }
-    let name = record.kind.name();
     json!({"EventName": name, "Key": format!("{bucket}/{key}"), "Records": [{
         "eventVersion": "2.1",
         "eventSource": "aws:s3",
         "awsRegion": region,
-        "eventTime": timestamp::iso_8601(record.time_ms),
+        "eventTime": timestamp::iso_8601(event.time_ms),
         "eventName": name.trim_start_matches("s3:"),
         "s3": {
             "s3SchemaVersion": "1.0",
-            "configurationId": record.rule,
+            "configurationId": rule,
             "bucket": {
                 "name": bucket,
-                "ownerIdentity": {"principalId": account_id(event.user)},
+                "ownerIdentity": {"principalId": account_id(UserId(event.owner))},
                 "arn": format!("arn:aws:s3:::{bucket}"),
             },
             "object": object,
@@ -49,7 +65,7 @@ fn encoded(key: &str) -> String {
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
-    use onggi_cluster::id::{UserId, VersionId};
+    use onggi_cluster::id::VersionId;
     use onggi_cluster::metadata::notification::{EventKind, EventRecord};
     use onggi_cluster::metadata::object::ETag;
 

@@ -41,6 +41,9 @@ pub type Row = (&'static [Operation], &'static str, Treatment);
 
 const WRITES: &[Operation] = &[PutObject, CopyObject, CreateMultipartUpload];
 const READS: &[Operation] = &[GetObject, HeadObject];
+/// Parts and completions may repeat the encryption of their upload.
+const ENCRYPTED: &[Operation] =
+    &[PutObject, CopyObject, CreateMultipartUpload, UploadPart, UploadPartCopy, CompleteMultipartUpload];
 const COPIES: &[Operation] = &[CopyObject, UploadPartCopy];
 const LISTINGS: &[Operation] = &[ListObjects, ListObjectsV2, ListObjectVersions];
 
@@ -62,9 +65,9 @@ pub const HEADERS: &[Row] = &[
         "x-amz-grant-full-control x-amz-grant-read x-amz-grant-read-acp x-amz-grant-write x-amz-grant-write-acp",
         Refused,
     ),
-    (WRITES, "x-amz-server-side-encryption", Only(&["AES256", "aws:kms"])),
-    (WRITES, "x-amz-server-side-encryption-aws-kms-key-id x-amz-server-side-encryption-context", Done),
-    (WRITES, "x-amz-server-side-encryption-bucket-key-enabled", Harmless("every named key saves these calls")),
+    (ENCRYPTED, "x-amz-server-side-encryption", Only(&["AES256", "aws:kms"])),
+    (ENCRYPTED, "x-amz-server-side-encryption-aws-kms-key-id x-amz-server-side-encryption-context", Done),
+    (ENCRYPTED, "x-amz-server-side-encryption-bucket-key-enabled", Harmless("every named key saves these calls")),
     (
         &[
             PutObject,

@@ -22,11 +22,12 @@ use onggi_cluster::{Error, ErrorKind, Result};
 use onggi_region_api::Endpoints;
 use onggi_services::BoxError;
 use onggi_services::buckets::notifications::NotificationService;
+use onggi_services::buckets::read_events::{ReadEvent, ReadEventLink};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tower_service::Service;
 
-use crate::event_message::event_message;
+use crate::event_message::{event_message, message_of};
 
 /// Limit from the start of the connection to the response.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
@@ -61,8 +62,14 @@ impl Webhooks {
         }
     }
 
-    async fn post(&self, target: &NotificationTargetRecord, event: &Event) -> Result<(), DeliveryError> {
-        let request = self.request(target, event).map_err(|error| DeliveryError::Refused(error.to_string()))?;
+    async fn deliver(&self, target: &NotificationTargetRecord, message: String) -> Result<(), DeliveryError> {
+        let answer = timeout(ANSWER_MAX, self.post(target, message)).await;
+        let why = || format!("no response within {} s", ANSWER_MAX.as_secs());
+        answer.unwrap_or_else(|_| Err(DeliveryError::Unavailable { why: why(), rest: None }))
+    }
+
+    async fn post(&self, target: &NotificationTargetRecord, message: String) -> Result<(), DeliveryError> {
+        let request = self.request(target, message).map_err(|error| DeliveryError::Refused(error.to_string()))?;
         let answer = self
             .http
             .request(request)
@@ -71,8 +78,7 @@ impl Webhooks {
         judge(answer.status(), answer.headers())
     }
 
-    fn request(&self, target: &NotificationTargetRecord, event: &Event) -> Result<Request<Full<Bytes>>> {
-        let message = event_message(event, &self.region).to_string();
+    fn request(&self, target: &NotificationTargetRecord, message: String) -> Result<Request<Full<Bytes>>> {
         let mut request = Request::post(parse(&target.url)?)
             .header(CONTENT_TYPE, "application/json")
             .body(Full::new(Bytes::from(message)))
@@ -119,13 +125,20 @@ impl NotificationLink for Webhooks {
         target: Arc<NotificationTargetRecord>,
         event: Event,
     ) -> BoxFuture<'static, Result<(), DeliveryError>> {
-        let webhooks = self.clone();
-        let told = async move {
-            let answer = timeout(ANSWER_MAX, webhooks.post(&target, &event)).await;
-            let why = || format!("no response within {} s", ANSWER_MAX.as_secs());
-            answer.unwrap_or_else(|_| Err(DeliveryError::Unavailable { why: why(), rest: None }))
-        };
-        told.boxed()
+        let (webhooks, message) = (self.clone(), event_message(&event, &self.region).to_string());
+        async move { webhooks.deliver(&target, message).await }.boxed()
+    }
+}
+
+impl ReadEventLink for Webhooks {
+    fn send_read<'a>(
+        &'a self,
+        target: &'a NotificationTargetRecord,
+        read: &'a ReadEvent,
+    ) -> BoxFuture<'a, Result<(), DeliveryError>> {
+        // A read has no place in the log. This is the clock that a change at its time would have.
+        let message = message_of(&read.event, &read.rule, read.event.time_ms << 16, &self.region);
+        self.deliver(target, message.to_string()).boxed()
     }
 }
 

@@ -4,7 +4,9 @@
 
 pub mod access_logs;
 pub mod lifecycle;
+pub mod live_events;
 pub mod notifications;
+pub mod read_events;
 
 use bytes::Bytes;
 use std::time::SystemTime;

@@ -41,7 +41,9 @@ use accounts::single_sign_on::{SingleSignOn, SingleSignOnOptions};
 use buckets::BucketService;
 use buckets::access_logs::AccessLogService;
 use buckets::lifecycle::LifecycleService;
+use buckets::live_events::LiveEvents;
 use buckets::notifications::NotificationService;
+use buckets::read_events::ReadEventService;
 use cluster::ClusterService;
 use drive::DriveService;
 use drive::shares::{ShareKey, ShareService};
@@ -79,6 +81,8 @@ pub struct Services {
     pub replication: ReplicationService,
     pub lifecycle: LifecycleService,
     pub notifications: NotificationService,
+    pub live_events: Arc<LiveEvents>,
+    pub read_events: ReadEventService,
     pub listing: ListingService,
     pub identity: IdentityService,
     pub handovers: HandoverService,
@@ -97,6 +101,8 @@ pub struct Services {
 pub struct ServiceOptions {
     pub key_service: Option<Arc<dyn KeyService>>,
     pub single_sign_on: SingleSignOnOptions,
+    /// Shared by the nodes of a process.
+    pub live_events: Arc<LiveEvents>,
     /// The length of a day for new lifecycle rules, in tests.
     pub lifecycle_day: Option<Duration>,
     /// New buckets start with `IgnorePublicAcls`.
@@ -118,7 +124,9 @@ impl Services {
         let losses = Losses::new(metadata.clone(), data.clone());
         let metadata = MetadataAccess::new(metadata);
         let encryption = EncryptionService::new(metadata.clone(), keys);
-        let objects = ObjectService::new(metadata.clone(), data.clone(), encryption.clone());
+        let live_events = options.live_events;
+        let read_events = ReadEventService::new(metadata.clone(), live_events.clone());
+        let objects = ObjectService::new(metadata.clone(), data.clone(), encryption.clone(), live_events.clone());
         let drive = DriveService::new(metadata.clone(), data.clone(), master_key);
         let accounts = AccountService::new(metadata.clone());
         let identity = IdentityService::new(metadata.clone(), master_key, accounts.clone());
@@ -142,7 +150,9 @@ impl Services {
             outboxes: OutboxService::new(metadata.clone()),
             replication: ReplicationService::new(metadata.clone()),
             lifecycle: LifecycleService::new(metadata.clone(), options.lifecycle_day),
-            notifications: NotificationService::new(metadata.clone(), master_key),
+            notifications: NotificationService::new(metadata.clone(), master_key, read_events.clone()),
+            live_events,
+            read_events,
             listing: ListingService::new(metadata.clone()),
             accounts,
             identity,

@@ -69,6 +69,14 @@ impl MetadataAccess {
         }
     }
 
+    /// Fails if some node has a release that does not know the condition.
+    pub async fn require_condition(&self, condition: &WriteCondition) -> Result<()> {
+        match condition {
+            WriteCondition::MustDiffer(_) => Box::pin(self.require_level(Level(3))).await,
+            _ => Ok(()),
+        }
+    }
+
     /// Returns a writer for a new body. `is_encrypted` asks for encryption, which the node can choose for all.
     /// `own_key` comes from `EncryptionService`, and replaces the key of the cluster. Waits until the request has the
     /// memory for the body.

@@ -15,6 +15,7 @@ pub mod multipart;
 pub use copy::CopyOptions;
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use onggi_base::admission::ticket;
 use onggi_cluster::DataClient;
@@ -41,6 +42,7 @@ use super::metadata_access::{InBucket, MetadataAccess};
 use super::name::{BucketName, ObjectKey, ObjectTarget};
 use crate::access::principal::Principal;
 use crate::buckets::lifecycle::{Expiry, of_written};
+use crate::buckets::live_events::LiveEvents;
 use crate::drive::drive_bucket::DriveBucket;
 use crate::metadata_access::{self, Incoming};
 use crate::objects::body::{Body, BodyClaims};
@@ -54,6 +56,7 @@ pub struct ObjectService {
     data: DataClient,
     content: ContentReader,
     encryption: EncryptionService,
+    live: Arc<LiveEvents>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -96,9 +99,14 @@ pub struct Deletion {
 }
 
 impl ObjectService {
-    pub(super) fn new(metadata: MetadataAccess, data: DataClient, encryption: EncryptionService) -> Self {
+    pub(super) fn new(
+        metadata: MetadataAccess,
+        data: DataClient,
+        encryption: EncryptionService,
+        live: Arc<LiveEvents>,
+    ) -> Self {
         let content = ContentReader::new(metadata.clone(), data.clone());
-        Self { metadata, data, content, encryption }
+        Self { metadata, data, content, encryption, live }
     }
 
     /// Returns whether every new object is encrypted.
@@ -161,6 +169,7 @@ impl ObjectService {
             random: fresh::random(),
             quota_bytes: principal.quota_bytes,
         };
+        let watched = self.live.key_if_watched(&bucket, &put.key);
         let written = match (of_version, options.event) {
             (None, _) if bucket_view::is_drive(&bucket) => {
                 Box::pin(self.drive_bucket(principal, owner, &bucket).put(put)).await?
@@ -169,6 +178,7 @@ impl ObjectService {
             (None, event) => self.write(owner, OwnerChange::PutObjectAs { event, put }).await?,
             (Some(options), event) => self.write(owner, OwnerChange::PutObjectWith { options, event, put }).await?,
         };
+        self.live.written(options.event, (principal.user, &bucket), watched, &written);
         Ok(Written { expiry: expiry(&written), object: written, encryption })
     }
 
@@ -181,6 +191,7 @@ impl ObjectService {
         condition: &WriteCondition,
         incoming: Incoming,
     ) -> Result<InBucket<Option<LifecycleRecord>>> {
+        self.metadata.require_condition(condition).await?;
         let (key, condition) = (target.key.as_str().to_owned(), condition.clone());
         let admitted = self
             .metadata
@@ -321,6 +332,9 @@ impl ObjectService {
         let in_bucket = self.metadata.read_bucket(principal, &target.bucket, |_, _, _| Ok(())).await?;
         let (bucket, source, target) = (in_bucket.bucket.id, options.source.into_string(), target.key.into_string());
         let (source_condition, target_condition) = (options.source_condition, options.target_condition);
+        self.metadata.require_condition(&target_condition).await?;
+        let watched = |key: &str| self.live.key_if_watched(&in_bucket.bucket, key).filter(|_| source != target);
+        let (watched_source, watched_target) = (watched(&source), watched(&target));
         let random = fresh::random();
         let rename = match token {
             Some(token) => OwnerChange::RenameObjectOnce {
@@ -334,7 +348,13 @@ impl ObjectService {
             },
             None => OwnerChange::RenameObject { bucket, source, target, source_condition, target_condition, random },
         };
-        self.write(in_bucket.owner, rename).await
+        let written = self.write(in_bucket.owner, rename).await?;
+        let place = (principal.user, &in_bucket.bucket);
+        self.live.written(EventKind::Copy, place, watched_target, &written);
+        // The outcome does not have the id of the source's delete marker.
+        let deleted = ObjectDeleted { version: None, is_null: false, delete_marker: written.versioned };
+        self.live.deleted(place, watched_source, &deleted, false);
+        Ok(written)
     }
 
     pub async fn delete(
@@ -387,7 +407,12 @@ impl ObjectService {
             let change = OwnerChange::DeleteObjects { bucket, deletes: deletes.clone(), bypass_governance };
             match self.metadata.commit(owner, change).await? {
                 Outcome::ObjectsDeleted(decided) => {
-                    deletes.drain(..decided.len());
+                    for (delete, result) in deletes.drain(..decided.len()).zip(&decided) {
+                        let Ok(deleted) = result else { continue };
+                        let watched = self.live.key_if_watched(&in_bucket.bucket, &delete.key);
+                        let is_named = delete.version != VersionSelector::Latest;
+                        self.live.deleted((principal.user, &in_bucket.bucket), watched, deleted, is_named);
+                    }
                     results.extend(decided);
                 }
                 outcome => return Err(Error::unexpected(outcome)),

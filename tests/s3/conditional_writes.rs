@@ -57,7 +57,9 @@ async fn conditions_and_their_codes() {
     assert_eq!((status(&again), code(&again)), (412, "PreconditionFailed".to_owned()));
     assert_eq!(status(&put("k").if_match("\"9bb58f26192e4ba00f01e2e7b136bbd8\"").send().await), 412);
     assert!(put("k").if_match(first.e_tag().unwrap().trim_matches('"')).send().await.is_ok(), "unquoted too");
-    assert_eq!(code(&put("k").if_none_match("\"x\"").send().await), "NotImplemented");
+    assert_eq!(status(&put("k").if_none_match(first.e_tag().unwrap()).send().await), 412);
+    put("k").if_none_match("\"9bb58f26192e4ba00f01e2e7b136bbd8\"").send().await.unwrap();
+    put("new").if_none_match(first.e_tag().unwrap()).send().await.unwrap();
     assert_eq!(status(&put("k").if_none_match("*").if_match("*").send().await), 501);
 }
 

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::message::Status;
 use onggi_base::observability::recent::{Finished, LivePage};
 use onggi_base::observability::traffic::LastDay;
+use onggi_services::buckets::live_events::{EventPage, Watch};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alarm {
@@ -53,6 +54,8 @@ pub struct Requests {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum HostQuestion {
     Status,
+    /// With the position of the watch on each host that has answered before.
+    Events(Box<Watch>, Vec<(u64, u64)>),
     Notable,
     /// Each host, and its `next` of the last time.
     Live(Vec<(u64, u64)>),
@@ -62,6 +65,7 @@ pub enum HostQuestion {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum HostAnswer {
     Status(Box<Status>),
+    Events(EventPage),
     Notable(Vec<Finished>),
     Live(LivePage),
     Traffic(LastDay),

@@ -43,9 +43,7 @@ pub async fn list_requests(State(api): State<AdminApi>, Query(which): Query<Whic
                 all.missed += page.missed;
                 (page.requests, Some(page.next))
             }
-            Some(HostAnswer::Status(_) | HostAnswer::Traffic(_)) | None => {
-                (Vec::new(), after.iter().find(|(of, _)| *of == host).map(|(_, at)| *at))
-            }
+            Some(_) | None => (Vec::new(), after.iter().find(|(of, _)| *of == host).map(|(_, at)| *at)),
         };
         next.extend(at.map(|at| format!("{host}.{at}")));
         all.requests.extend(requests.into_iter().map(|request| Finished { host: Some(host), ..request }));

@@ -87,6 +87,7 @@ impl Environment {
     pub fn translate(&mut self, disks: usize, settings: &mut Settings) -> Result<Setup> {
         settings.set("MinIO's defaults", "s3.sigv2_headers", true);
         settings.set("MinIO's defaults", "s3.cors_origins", "*");
+        settings.set("MinIO's defaults", "s3.always_list_buckets", true);
         // MinIO ignores ACLs, so its clients may send `public-read` without meaning it.
         settings.set("MinIO's defaults", "s3.public_acls", false);
         settings.set("MinIO's defaults", "observability.access_log", false);

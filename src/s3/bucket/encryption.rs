@@ -68,6 +68,31 @@ pub fn asked(headers: &HeaderMap, origin: RequestOrigin) -> Result<Encryption> {
     }
 }
 
+/// Checks that a part or a completion that repeats encryption headers agrees with its upload.
+pub async fn require_as_upload(services: &Services, request: &Request) -> Result<()> {
+    if [HEADER, KEY_ID, CONTEXT].iter().all(|name| !request.headers.contains_key(name)) {
+        return Ok(());
+    }
+    let repeated = asked(&request.headers, request.origin)?;
+    let target = request.upload()?;
+    // The operation itself reports a missing upload.
+    let Some(upload) = Box::pin(services.multipart.find(&request.principal, &target)).await? else { return Ok(()) };
+    let agrees = match (repeated, Encryption::of_upload(&upload)) {
+        (Encryption::Named(repeated), Encryption::Named(chosen)) => {
+            (!names_key(&request.headers) || repeated.name == chosen.name)
+                && (repeated.context.is_empty() || repeated.context == chosen.context)
+        }
+        (Encryption::Cluster, Encryption::Cluster) => upload.options.customer_key.is_none(),
+        // The headers are empty.
+        (Encryption::None | Encryption::Customer(_), _) => true,
+        _ => false,
+    };
+    match agrees {
+        true => Ok(()),
+        false => Err(S3Error::invalid_request("The encryption headers differ from those that began the upload.")),
+    }
+}
+
 pub fn names_key(headers: &HeaderMap) -> bool {
     headers.get(KEY_ID).is_some_and(|id| !id.is_empty())
 }

@@ -6,7 +6,7 @@ use std::collections::HashSet;
 
 use http::StatusCode;
 use onggi_base::http::xml_writer::XmlWriter;
-use onggi_cluster::metadata::notification::{EventKind, NotificationRule};
+use onggi_cluster::metadata::notification::{NotificationRule, event_names, names_event};
 use onggi_services::{ObjectKey, Services};
 
 use crate::bucket::rules::{find_repeated, name_unnamed, parse_id};
@@ -77,7 +77,7 @@ fn parse_rule(rule: &Element) -> Result<NotificationRule> {
 /// Parses an event. Events of Amazon S3 that never occur here are not implemented.
 fn parse_event(event: &Element) -> Result<String> {
     let name = event.text.trim();
-    match EventKind::ALL.iter().any(|kind| kind.is_named_by(name)) {
+    match event_names().any(|event| names_event(name, event)) {
         true => Ok(name.to_owned()),
         false if name.starts_with("s3:") => Err(S3Error::not_implemented(&format!("The event {name}"))),
         false => Err(S3Error::invalid_argument("A specified event is not supported for notifications.", "Event", name)),
@@ -214,7 +214,7 @@ mod tests {
         for (rules, code, message) in [
             ("<EventBridgeConfiguration/>".to_owned(), ErrorCode::NotImplemented, "EventBridgeConfiguration"),
             ("<TopicConfiguration/>".to_owned(), ErrorCode::NotImplemented, "TopicConfiguration"),
-            (filtered("s3:ObjectAccessed:*", ""), ErrorCode::NotImplemented, "s3:ObjectAccessed:*"),
+            (filtered("s3:ObjectRestore:*", ""), ErrorCode::NotImplemented, "s3:ObjectRestore:*"),
             (filtered("put", ""), ErrorCode::InvalidArgument, "not supported"),
             (rule(QUEUE), ErrorCode::MalformedXML, ""),
             (rule("<Event>s3:ObjectCreated:*</Event>"), ErrorCode::MalformedXML, ""),

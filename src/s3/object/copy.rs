@@ -300,6 +300,7 @@ async fn copy_part(services: &Services, request: &Request) -> Result<Reply> {
     let customer_key = encryption::customer_key(&request.headers, request.origin)?;
     let named = CopySource::of(request)?;
     authorize::decide_copied_part(services, request.restricted.as_ref(), &named.facts())?;
+    encryption::require_as_upload(services, request).await?;
     for _ in 0..RESOLVE_ATTEMPTS_MAX {
         let source = find_source(services, request, &named, false).await?;
         let range = match request.header("x-amz-copy-source-range") {

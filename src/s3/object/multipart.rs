@@ -204,6 +204,7 @@ pub async fn upload_part(services: &Services, request: Request) -> Result<Reply>
     let target = request.upload()?;
     let number = request.required_part_number()?;
     let customer_key = encryption::customer_key(&request.headers, request.origin)?;
+    encryption::require_as_upload(services, &request).await?;
     let key = customer_key.as_ref();
     let body = request.body.into_upload(&request.headers)?;
     let part = services.multipart.put_part(&request.principal, &target, number, key, body).await;
@@ -223,6 +224,7 @@ pub async fn complete_multipart_upload(services: &Services, request: Request) ->
         authorize::decide_by_existing(services, request.actor(), (write, VersionSelector::Latest), &condition).await?;
     }
     let customer_key = encryption::customer_key(&request.headers, request.origin)?;
+    encryption::require_as_upload(services, &request).await?;
     let expected_bytes = request.number_header("x-amz-mp-object-size")?;
     // The checksum in the headers is that of the object, not of this document.
     let document = request.body.into_document(&request.headers, DocumentProof::NotNeeded).await?;

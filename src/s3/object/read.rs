@@ -8,6 +8,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use onggi_base::http::range::{ByteRange, content_range};
 use onggi_base::http::{etag, timestamp};
 use onggi_cluster::metadata::bucket::Versioning;
+use onggi_cluster::metadata::notification::{OBJECT_GET, OBJECT_HEAD};
 use onggi_cluster::metadata::object::Checksum;
 use onggi_cluster::metadata::object::lock::ObjectLock;
 use onggi_cluster::metadata::replication::ReplicationState;
@@ -200,6 +201,7 @@ pub async fn get_object(services: &Services, request: Request) -> Result<Reply> 
         };
         let mut reply = reply::with_body(read.status(), ReplyBody::object(opened, bytes));
         read.write_headers(services, &request, reply.headers_mut()).await?;
+        services.read_events.report(OBJECT_GET, request.principal.user, &read.found).await;
         return Ok(reply);
     }
     Err(Error::Vanished.into())
@@ -211,6 +213,7 @@ pub async fn head_object(services: &Services, request: Request) -> Result<Reply>
         Decided::Read(read) => {
             let mut reply = reply::empty(read.status());
             read.write_headers(services, &request, reply.headers_mut()).await?;
+            services.read_events.report(OBJECT_HEAD, request.principal.user, &read.found).await;
             Ok(reply)
         }
     }

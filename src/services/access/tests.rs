@@ -171,7 +171,13 @@ fn a_policy_may_deny_the_owner_all_but_the_policy() {
     assert!(access.restricts_owner() && !with_acl(None).restricts_owner());
     let open = [Action::GetBucketPolicy, Action::PutBucketPolicy, Action::DeleteBucketPolicy];
     // No bucket decides about these.
-    let of_service = [Action::CreateBucket, Action::ListAllMyBuckets, Action::Decrypt, Action::GenerateDataKey];
+    let of_service = [
+        Action::CreateBucket,
+        Action::ListAllMyBuckets,
+        Action::ListenNotification,
+        Action::Decrypt,
+        Action::GenerateDataKey,
+    ];
     let of_roles = [Action::AssumeRole, Action::AssumeRoleWithWebIdentity, Action::TagSession];
     for action in Action::ALL.iter().filter(|action| !of_service.contains(action) && !of_roles.contains(action)) {
         assert_eq!(who(&access, *action, None), if open.contains(action) { "owner" } else { "" }, "{action:?}");

@@ -7,28 +7,39 @@ use std::sync::Arc;
 
 use onggi_cluster::metadata::master_keys::MasterKeys;
 use onggi_cluster::metadata::notification::{
-    self, EventCounts, NotificationRecord, NotificationRule, NotificationTargetRecord, SetNotifications,
+    self, EventCounts, NotificationRecord, NotificationRule, NotificationTargetRecord, OBJECT_GET, OBJECT_HEAD,
+    SetNotifications, names_event,
 };
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::secret_box::SecretBox;
 use onggi_cluster::metadata::system_change::SystemChange;
+use onggi_storage_engine::format::Level;
 
 use crate::access::principal::Principal;
 use crate::access::principal::Secret;
+use crate::buckets::read_events::ReadEventService;
 use crate::error::{Error, Result};
 use crate::metadata_access::MetadataAccess;
 use crate::name::BucketName;
+use crate::objects::bucket_view;
 
 #[derive(Clone)]
 pub struct NotificationService {
     metadata: MetadataAccess,
     secret_box: Arc<SecretBox>,
+    reads: ReadEventService,
 }
 
 impl NotificationService {
-    pub(crate) fn new(metadata: MetadataAccess, master_key: &MasterKeys) -> Self {
-        Self { metadata, secret_box: Arc::new(SecretBox::new(master_key)) }
+    pub(crate) fn new(metadata: MetadataAccess, master_key: &MasterKeys, reads: ReadEventService) -> Self {
+        Self { metadata, secret_box: Arc::new(SecretBox::new(master_key)), reads }
+    }
+
+    /// Fails unless the principal has this bucket, and it is not that of a drive, which has no events.
+    pub async fn require_events(&self, principal: &Principal, bucket: &BucketName) -> Result<()> {
+        let in_bucket = self.metadata.read_bucket(principal, bucket, |_, _, _| Ok(())).await?;
+        if bucket_view::is_drive(&in_bucket.bucket) { Err(Error::Refused(Refusal::WrongBucketKind)) } else { Ok(()) }
     }
 
     pub async fn rules(&self, principal: &Principal, bucket: &BucketName) -> Result<Vec<NotificationRule>> {
@@ -49,6 +60,10 @@ impl NotificationService {
         rules: Vec<NotificationRule>,
     ) -> Result<()> {
         let in_bucket = self.metadata.read_bucket(principal, name, |_, _, _| Ok(())).await?;
+        if rules.iter().any(asks_for_reads) {
+            // Older releases would not report the reads that they serve.
+            self.metadata.require_level(Level(3)).await?;
+        }
         if !rules.is_empty() {
             let targets = self.metadata.read_system(|view| notification::query::notification_targets(view)).await?;
             let is_known =
@@ -60,7 +75,9 @@ impl NotificationService {
             self.metadata.commit_system(SystemChange::MarkNotified { user: principal.user }).await?;
         }
         let set = SetNotifications { bucket: in_bucket.bucket.id, notifications: NotificationRecord { rules } };
-        self.metadata.commit(in_bucket.owner, OwnerChange::SetNotifications(set)).await.map(drop)
+        self.metadata.commit(in_bucket.owner, OwnerChange::SetNotifications(set)).await?;
+        self.reads.forget_rules();
+        Ok(())
     }
 
     /// Returns the targets by name, each with its counts of events in the buckets of all users.
@@ -110,6 +127,10 @@ impl NotificationService {
         let token = sealed.map(|sealed| self.secret_box.open(&sealed_name(&target.name), sealed)).transpose()?;
         Ok(token.filter(|token| !token.is_empty()))
     }
+}
+
+fn asks_for_reads(rule: &NotificationRule) -> bool {
+    rule.events.iter().any(|pattern| names_event(pattern, OBJECT_GET) || names_event(pattern, OBJECT_HEAD))
 }
 
 /// The encrypted token is bound to this name. No access key has it, because access keys have no spaces.

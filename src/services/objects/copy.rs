@@ -101,11 +101,13 @@ impl ObjectService {
             random: fresh::random(),
             quota_bytes: principal.quota_bytes,
         };
+        let watched = self.live.key_if_watched(&bucket, &copy.key);
         let change = match self.metadata.storable(of_version).await? {
             Some(options) => OwnerChange::CopyObjectWith { options, copy },
             None => OwnerChange::CopyObject(copy),
         };
         let written = self.write(owner, change).await?;
+        self.live.written(EventKind::Copy, (principal.user, &bucket), watched, &written);
         Ok(Written { expiry: expiry(&written), object: written, encryption })
     }
 

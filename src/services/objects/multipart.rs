@@ -10,6 +10,7 @@ use onggi_cluster::id::{OwnerKey, UploadId, UserId};
 use onggi_cluster::metadata::acl::Acl;
 use onggi_cluster::metadata::bucket::BucketRecord;
 use onggi_cluster::metadata::lifecycle;
+use onggi_cluster::metadata::notification::EventKind;
 use onggi_cluster::metadata::object::command::WriteCondition;
 use onggi_cluster::metadata::object::import::Origin;
 use onggi_cluster::metadata::object::lock::ObjectLock;
@@ -244,6 +245,10 @@ impl MultipartService {
             })
             .await?;
         let (rules, upload) = in_bucket.found.unzip();
+        self.metadata.require_condition(&options.condition).await?;
+        let live = &self.objects.live;
+        // A repeated request finds no upload.
+        let watched = live.key_if_watched(&in_bucket.bucket, target.target.key.as_str()).filter(|_| upload.is_some());
         if let (Some(sent), Some(upload)) = (&options.customer_key, &upload) {
             CustomerKey::check(Some(sent), upload.options.customer_key.as_ref())?;
         }
@@ -270,7 +275,15 @@ impl MultipartService {
             return Ok(Written { object, expiry: None, encryption });
         }
         match self.metadata.commit(in_bucket.owner, OwnerChange::CompleteUpload(complete)).await? {
-            Outcome::ObjectWritten(written) => Ok(Written { expiry: expiry(&written), object: written, encryption }),
+            Outcome::ObjectWritten(written) => {
+                live.written(
+                    EventKind::CompleteMultipartUpload,
+                    (principal.user, &in_bucket.bucket),
+                    watched,
+                    &written,
+                );
+                Ok(Written { expiry: expiry(&written), object: written, encryption })
+            }
             outcome => Err(Error::unexpected(outcome)),
         }
     }

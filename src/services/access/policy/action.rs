@@ -103,6 +103,10 @@ actions! {
     TagResource Bucket level 3, reserved;
     UntagResource Bucket level 3, reserved;
 
+    // For watching the events of one bucket, and of all. Amazon S3 has neither.
+    ListenBucketNotification Bucket level 3, reserved;
+    ListenNotification Service level 3, reserved;
+
     AssumeRole Role level 3, reserved;
     AssumeRoleWithWebIdentity Role level 3, reserved;
     TagSession Role level 3, reserved;

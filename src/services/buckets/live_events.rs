@@ -1,0 +1,287 @@
+//! Live events: what has just happened to buckets through this machine, for those who watch (docs/s3/notifications.md).
+//! Owns: the buffer, and which events it keeps. Does not own: who may watch, and collecting the pages of all machines.
+//! Invariant: while nobody watches, a request pays one atomic load. A watcher gets all of its events, or `Missed`.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use onggi_base::http::etag;
+use onggi_cluster::id::{UserId, VersionId};
+use onggi_cluster::metadata::bucket::BucketRecord;
+use onggi_cluster::metadata::notification::{EventKind, names_event};
+use onggi_cluster::metadata::outcome::{ObjectDeleted, ObjectWritten};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use crate::fresh;
+use crate::objects::bucket_view;
+use crate::objects::found::FoundObject;
+
+/// Events without a key. Amazon S3 has none like them.
+pub const BUCKET_CREATED: &str = "s3:BucketCreated:*";
+pub const BUCKET_REMOVED: &str = "s3:BucketRemoved:*";
+
+/// A watcher that has not asked for this long is forgotten.
+const LEASE: Duration = Duration::from_secs(10);
+/// Bounds what an event costs. Further watchers get `Missed`.
+const WATCHERS_MAX: usize = 1024;
+const BUFFER_BYTES_MAX: usize = 8 << 20;
+/// What an event takes besides its key, roughly.
+const EVENT_BYTES: usize = 320;
+const PAGE_EVENTS: usize = 500;
+
+/// An event in the words of its message.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BucketEvent {
+    /// Like `s3:ObjectCreated:Put`.
+    pub name: String,
+    pub time_ms: u64,
+    pub owner: u64,
+    pub bucket: String,
+    pub key: String,
+    /// `None`: the null version.
+    pub version: Option<String>,
+    pub bytes: Option<u64>,
+    pub etag: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct EventFilter {
+    pub owner: u64,
+    /// `None`: all buckets of the owner.
+    pub bucket: Option<String>,
+    /// Names of events, or of their families.
+    pub events: Vec<String>,
+    pub prefix: String,
+    pub suffix: String,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Watch {
+    /// Chosen at random.
+    pub id: u64,
+    pub filter: EventFilter,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum EventPage {
+    Events {
+        events: Vec<BucketEvent>,
+        next: u64,
+        has_more: bool,
+    },
+    /// The watcher fell behind, or is not known here.
+    Missed,
+}
+
+/// One for each process.
+#[derive(Default)]
+pub struct LiveEvents {
+    is_watched: AtomicBool,
+    buffer: Mutex<Buffer>,
+}
+
+#[derive(Default)]
+struct Buffer {
+    /// By id, with the end of the lease.
+    watchers: HashMap<u64, (EventFilter, Instant)>,
+    events: VecDeque<BucketEvent>,
+    /// The position of the first of `events`.
+    first: u64,
+    bytes: usize,
+}
+
+impl BucketEvent {
+    fn new(name: &str, owner: UserId, bucket: &str, key: &str) -> Self {
+        let (name, bucket, key) = (name.to_owned(), bucket.to_owned(), key.to_owned());
+        Self { name, time_ms: fresh::unix_ms(), owner: owner.0, bucket, key, ..Self::default() }
+    }
+
+    pub(crate) fn of_read(name: &str, owner: UserId, found: &FoundObject) -> Self {
+        Self {
+            version: version_text(Some(found.version), found.is_null),
+            bytes: Some(found.object.bytes),
+            etag: Some(etag::bare(&found.object.etag)),
+            ..Self::new(name, owner, &found.bucket.name, found.key.as_str())
+        }
+    }
+}
+
+fn version_text(version: Option<VersionId>, is_null: bool) -> Option<String> {
+    version.filter(|_| !is_null).map(|version| version.to_string())
+}
+
+impl EventFilter {
+    fn wants(&self, event: &BucketEvent) -> bool {
+        self.owner == event.owner
+            && self.bucket.as_ref().is_none_or(|bucket| *bucket == event.bucket)
+            && event.key.starts_with(&self.prefix)
+            && event.key.ends_with(&self.suffix)
+            && self.events.iter().any(|pattern| names_event(pattern, &event.name))
+    }
+}
+
+impl LiveEvents {
+    /// Returns the events from the position `from` on. Without one, the watch begins.
+    pub fn page(&self, watch: &Watch, from: Option<u64>) -> EventPage {
+        let mut buffer = self.buffer.lock();
+        let is_lost = match from {
+            Some(from) => from < buffer.first || !buffer.watchers.contains_key(&watch.id),
+            None => {
+                buffer.forget_idle();
+                buffer.watchers.len() >= WATCHERS_MAX
+            }
+        };
+        if is_lost {
+            return EventPage::Missed;
+        }
+        buffer.watchers.insert(watch.id, (watch.filter.clone(), Instant::now() + LEASE));
+        self.is_watched.store(true, Ordering::SeqCst);
+
+        let end = buffer.first + buffer.events.len() as u64;
+        let (mut events, mut next) = (Vec::new(), from.map_or(end, |from| from.min(end)));
+        for event in buffer.events.range((next - buffer.first) as usize..) {
+            if events.len() == PAGE_EVENTS {
+                break;
+            }
+            next += 1;
+            if watch.filter.wants(event) {
+                events.push(event.clone());
+            }
+        }
+        EventPage::Events { events, next, has_more: next < end }
+    }
+
+    /// Returns a copy of the key if somebody may want its event. Drives have their own feed.
+    pub(crate) fn key_if_watched(&self, bucket: &BucketRecord, key: &str) -> Option<String> {
+        (self.is_watched() && !bucket_view::is_drive(bucket)).then(|| key.to_owned())
+    }
+
+    /// `key` comes from `key_if_watched`, as in `deleted`.
+    pub(crate) fn written(
+        &self,
+        kind: EventKind,
+        (owner, bucket): (UserId, &BucketRecord),
+        key: Option<String>,
+        written: &ObjectWritten,
+    ) {
+        let Some(key) = key else { return };
+        self.add(BucketEvent {
+            version: version_text(Some(written.version), written.is_null),
+            bytes: Some(written.bytes),
+            etag: Some(etag::bare(&written.etag)),
+            ..BucketEvent::new(kind.name(), owner, &bucket.name, &key)
+        });
+    }
+
+    /// `is_named`: the request named a version.
+    pub(crate) fn deleted(
+        &self,
+        (owner, bucket): (UserId, &BucketRecord),
+        key: Option<String>,
+        deleted: &ObjectDeleted,
+        is_named: bool,
+    ) {
+        let Some(key) = key else { return };
+        let is_marker = !is_named && deleted.delete_marker;
+        let kind = if is_marker { EventKind::DeleteMarkerCreated } else { EventKind::Delete };
+        let version = version_text(deleted.version, deleted.is_null);
+        self.add(BucketEvent { version, ..BucketEvent::new(kind.name(), owner, &bucket.name, &key) });
+    }
+
+    pub(crate) fn read(&self, name: &str, owner: UserId, found: &FoundObject) {
+        if self.is_watched() && !bucket_view::is_drive(&found.bucket) {
+            self.add(BucketEvent::of_read(name, owner, found));
+        }
+    }
+
+    /// `name` is `BUCKET_CREATED` or `BUCKET_REMOVED`.
+    pub fn bucket_changed(&self, name: &str, owner: UserId, bucket: &str) {
+        if self.is_watched() {
+            self.add(BucketEvent::new(name, owner, bucket, ""));
+        }
+    }
+
+    fn is_watched(&self) -> bool {
+        self.is_watched.load(Ordering::SeqCst)
+    }
+
+    fn add(&self, event: BucketEvent) {
+        let mut buffer = self.buffer.lock();
+        buffer.forget_idle();
+        if buffer.watchers.is_empty() {
+            *buffer = Buffer::default();
+            self.is_watched.store(false, Ordering::SeqCst);
+        } else if buffer.watchers.values().any(|(filter, _)| filter.wants(&event)) {
+            buffer.push(event);
+        }
+    }
+}
+
+impl Buffer {
+    fn forget_idle(&mut self) {
+        let now = Instant::now();
+        self.watchers.retain(|_, (_, end)| *end > now);
+    }
+
+    fn push(&mut self, event: BucketEvent) {
+        self.bytes += EVENT_BYTES + event.key.len();
+        self.events.push_back(event);
+        while self.bytes > BUFFER_BYTES_MAX
+            && let Some(oldest) = self.events.pop_front()
+        {
+            self.bytes -= EVENT_BYTES + oldest.key.len();
+            self.first += 1;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn watch(id: u64) -> Watch {
+        let (bucket, events) = (Some("jars".to_owned()), vec!["s3:ObjectCreated:*".to_owned()]);
+        Watch { id, filter: EventFilter { owner: 1, bucket, events, prefix: "in/".into(), suffix: ".jpg".into() } }
+    }
+
+    fn put(owner: u64, bucket: &str, key: &str) -> BucketEvent {
+        BucketEvent::new(EventKind::Put.name(), UserId(owner), bucket, key)
+    }
+
+    #[test]
+    fn a_watcher_gets_what_it_asked_for_and_nothing_of_other_owners() {
+        let (live, wanted) = (LiveEvents::default(), put(1, "jars", "in/a.jpg"));
+        live.page(&watch(1), None);
+        live.add(BucketEvent { name: EventKind::Delete.name().to_owned(), ..wanted.clone() });
+        for (owner, bucket, key) in
+            [(2, "jars", "in/a.jpg"), (1, "pots", "in/a.jpg"), (1, "jars", "a.jpg"), (1, "jars", "in/a")]
+        {
+            live.add(put(owner, bucket, key));
+        }
+        live.add(wanted.clone());
+        assert_eq!(live.page(&watch(1), Some(0)), EventPage::Events { events: vec![wanted], next: 1, has_more: false });
+    }
+
+    #[test]
+    fn a_watcher_that_falls_behind_is_told() {
+        let live = LiveEvents::default();
+        live.page(&watch(1), None);
+        (0..BUFFER_BYTES_MAX / EVENT_BYTES).for_each(|_| live.add(put(1, "jars", "in/a.jpg")));
+        assert_eq!(live.page(&watch(1), Some(0)), EventPage::Missed);
+        assert!(live.buffer.lock().bytes <= BUFFER_BYTES_MAX);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn nothing_is_kept_after_the_last_watcher() {
+        let live = LiveEvents::default();
+        live.page(&watch(1), None);
+        tokio::time::sleep(LEASE).await;
+        live.add(put(1, "jars", "in/a.jpg"));
+        assert!(!live.is_watched());
+        live.page(&watch(2), None);
+        assert_eq!(live.page(&watch(1), Some(0)), EventPage::Missed);
+    }
+}

@@ -1,0 +1,239 @@
+//! Read events: sends the reads that this node has served to the targets whose rules ask for them
+//! (docs/s3/notifications.md).
+//! Owns: one queue in memory for each target. Does not own: the transport, which the caller of `run` brings.
+//! Invariant: a read never waits for a target. Each event is sent at most once, and one that is not accepted is counted.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use futures::StreamExt;
+use futures::future::{BoxFuture, join_all};
+use futures::stream::FuturesUnordered;
+use onggi_cluster::id::{BucketId, UserId};
+use onggi_cluster::metadata::notification::{self, NotificationRecord, NotificationTargetRecord};
+use onggi_cluster::notification::DeliveryError;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+
+use crate::buckets::live_events::{BucketEvent, LiveEvents};
+use crate::error::Result;
+use crate::metadata_access::MetadataAccess;
+use crate::objects::found::FoundObject;
+use crate::short_cache::ShortCache;
+
+/// For each target.
+const WAITING_MAX: usize = 10_000;
+const SENT_AT_ONCE: usize = 16;
+/// After a failure, unless the target asks for another pause.
+const PAUSE: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(60 * 60);
+
+/// Delivers events to targets.
+pub trait ReadEventLink: Send + Sync + 'static {
+    fn send_read<'a>(
+        &'a self,
+        target: &'a NotificationTargetRecord,
+        read: &'a ReadEvent,
+    ) -> BoxFuture<'a, Result<(), DeliveryError>>;
+}
+
+pub struct ReadEvent {
+    /// The id of the rule that asked for the event.
+    pub rule: String,
+    pub event: BucketEvent,
+}
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct ReadEventService {
+    metadata: MetadataAccess,
+    live: Arc<LiveEvents>,
+    rules: Arc<ShortCache<(UserId, BucketId), Arc<NotificationRecord>>>,
+    queues: Arc<Queues>,
+}
+
+#[derive(Default)]
+struct Queues {
+    by_target: Mutex<BTreeMap<String, Queue>>,
+    has_new: Notify,
+    dropped: AtomicU64,
+}
+
+#[derive(Default)]
+struct Queue {
+    events: VecDeque<ReadEvent>,
+    is_sending: bool,
+    /// The target as it was when it refused all events.
+    gone: Option<NotificationTargetRecord>,
+}
+
+impl ReadEventService {
+    pub(crate) fn new(metadata: MetadataAccess, live: Arc<LiveEvents>) -> Self {
+        Self { metadata, live, rules: Arc::default(), queues: Arc::default() }
+    }
+
+    /// Reports a read to watchers and targets. `name` is that of the event.
+    pub async fn report(&self, name: &'static str, owner: UserId, found: &FoundObject) {
+        self.live.read(name, owner, found);
+        if found.bucket.has_notifications && Box::pin(self.enqueue(name, owner, found)).await.is_err() {
+            self.queues.count_dropped(1, "the rules of the bucket could not be read");
+        }
+    }
+
+    /// Returns the number of events that no target has accepted, since the start.
+    pub fn dropped(&self) -> u64 {
+        self.queues.dropped.load(Ordering::Relaxed)
+    }
+
+    /// Lets the next reads on this node see new rules.
+    pub(crate) fn forget_rules(&self) {
+        self.rules.clear();
+    }
+
+    async fn enqueue(&self, name: &'static str, user: UserId, found: &FoundObject) -> Result<()> {
+        let (owner, bucket, now) = (user.owner_key(), found.bucket.id, Instant::now());
+        let record = match self.rules.get(&(user, bucket), now) {
+            Some(known) => known,
+            None => {
+                let read = self
+                    .metadata
+                    .read_owner(owner, move |view| notification::query::notifications(view, owner, bucket));
+                let record = Arc::new(read.await?);
+                self.rules.put(now, (user, bucket), record.clone());
+                record
+            }
+        };
+        if let Some(rule) = record.rules.iter().find(|rule| rule.wants_named(name, found.key.as_str()))
+            && let Some(target) = rule.target()
+        {
+            self.queues
+                .push(target, ReadEvent { rule: rule.id.clone(), event: BucketEvent::of_read(name, user, found) });
+        }
+        Ok(())
+    }
+
+    /// Events that wait when it stops are lost.
+    pub async fn run(self, link: Arc<dyn ReadEventLink>, stop: CancellationToken) {
+        let mut sending = FuturesUnordered::new();
+        loop {
+            for target in self.queues.claim_idle() {
+                sending.push(self.send_all(&*link, target));
+            }
+            tokio::select! {
+                () = stop.cancelled() => return,
+                () = self.queues.has_new.notified() => {}
+                Some(()) = sending.next() => {}
+            }
+        }
+    }
+
+    async fn send_all(&self, link: &dyn ReadEventLink, name: String) {
+        while let Some(events) = self.queues.take(&name) {
+            let wanted = name.clone();
+            let read = self.metadata.read_system(move |view| notification::query::notification_target(view, &wanted));
+            let target = read.await.ok().flatten().filter(|target| !self.queues.is_gone(target));
+            let Some(target) = target else {
+                self.queues.count_dropped(events.len(), "the target is missing, or refuses all events");
+                continue;
+            };
+            let mut sent = Vec::new();
+            for event in &events {
+                sent.push(link.send_read(&target, event));
+            }
+            let answers = join_all(sent).await;
+            let pause = self.queues.settle(&target, answers);
+            if !pause.is_zero() {
+                tokio::time::sleep(pause).await;
+            }
+        }
+    }
+}
+
+impl Queues {
+    fn push(&self, target: &str, event: ReadEvent) {
+        let mut by_target = self.by_target.lock();
+        let queue = by_target.entry(target.to_owned()).or_default();
+        if queue.events.len() >= WAITING_MAX {
+            return self.count_dropped(1, "too many wait for their target");
+        }
+        queue.events.push_back(event);
+        if !queue.is_sending {
+            self.has_new.notify_one();
+        }
+    }
+
+    /// Returns the targets that have events and no sender. The caller becomes their sender.
+    fn claim_idle(&self) -> Vec<String> {
+        let mut claimed = Vec::new();
+        for (target, queue) in self.by_target.lock().iter_mut() {
+            if !queue.is_sending && !queue.events.is_empty() {
+                queue.is_sending = true;
+                claimed.push(target.clone());
+            }
+        }
+        claimed
+    }
+
+    /// After `None`, the caller is no longer the target's sender.
+    fn take(&self, target: &str) -> Option<Vec<ReadEvent>> {
+        let mut by_target = self.by_target.lock();
+        let queue = by_target.get_mut(target)?;
+        let count = queue.events.len().min(SENT_AT_ONCE);
+        queue.is_sending = count > 0;
+        queue.is_sending.then(|| queue.events.drain(..count).collect())
+    }
+
+    fn is_gone(&self, target: &NotificationTargetRecord) -> bool {
+        self.by_target.lock().get(&target.name).is_some_and(|queue| queue.gone.as_ref() == Some(target))
+    }
+
+    /// Returns the pause before the next events.
+    fn settle(&self, target: &NotificationTargetRecord, answers: Vec<Result<(), DeliveryError>>) -> Duration {
+        let mut pause = Duration::ZERO;
+        for error in answers.into_iter().filter_map(|answer| answer.err()) {
+            let why = match error {
+                DeliveryError::Refused(why) => why,
+                DeliveryError::Unavailable { why, rest } => {
+                    pause = pause.max(rest.unwrap_or(PAUSE)).min(PAUSE_MAX);
+                    why
+                }
+                DeliveryError::Gone(why) => {
+                    self.by_target.lock().entry(target.name.clone()).or_default().gone = Some(target.clone());
+                    why
+                }
+            };
+            self.count_dropped(1, &why);
+        }
+        pause
+    }
+
+    /// Logs each time that the total has doubled.
+    fn count_dropped(&self, count: usize, why: &str) {
+        let before = self.dropped.fetch_add(count as u64, Ordering::Relaxed);
+        let total = before + count as u64;
+        if total.leading_zeros() < before.leading_zeros() {
+            tracing::warn!(total, why, "events of reads were dropped");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_queue_drops_and_counts_and_holds_up_no_other_target() {
+        let queues = Queues::default();
+        let read = || ReadEvent { rule: String::new(), event: BucketEvent::default() };
+        (0..WAITING_MAX + 3).for_each(|_| queues.push("slow", read()));
+        assert_eq!(queues.claim_idle(), ["slow"]);
+        queues.push("other", read());
+        assert_eq!(queues.claim_idle(), ["other"]);
+        assert_eq!(queues.take("other").map(|events| events.len()), Some(1));
+        assert!(queues.take("other").is_none());
+        assert_eq!(queues.dropped.load(Ordering::Relaxed), 3);
+    }
+}
