@@ -2,6 +2,7 @@
 //! Commands under `admin` and `drive` call a running node over HTTPS; `recover` works on the files of stopped nodes.
 
 mod admin;
+mod apply;
 mod bucket;
 mod clock;
 mod cluster;

@@ -8,6 +8,7 @@ pub mod hosts;
 pub mod lost;
 mod rate_limit;
 mod region;
+mod setup;
 
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +25,7 @@ pub use region::{
     CompareOutbox, ComparedOutbox, DeadLetter, DriveProblem, ObjectVersion, Outbox, Outboxes, RegionDrive,
     RegionDrives, Resync, SendAgain, SentAgain,
 };
+pub use setup::{AppliedSetup, ApplySetup};
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

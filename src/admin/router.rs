@@ -7,6 +7,7 @@ use axum::middleware::from_fn_with_state;
 use axum::routing::{any, delete, get, patch, post, put};
 use futures::future::BoxFuture;
 use onggi_cluster::id::{NodeId, UserId};
+use onggi_cluster::metadata::bucket::Ownership;
 use onggi_cluster::placement::{LoadReporter, Progress};
 use onggi_region_api::{Peering, RegionClient};
 use onggi_regions::RegionComparison;
@@ -31,6 +32,7 @@ use crate::operations::regions::{add_region, create_region_token, list_regions, 
 use crate::operations::storage::{confirm_clock, scrub_status, start_scrub, status};
 use crate::operations::users::{create_user, delete_user, hand_over, list_users, update_user};
 use crate::operations::{backup, encryption_keys, history, hosts, lost, rate_limits};
+use crate::setup::apply_setup;
 
 pub const PATH_PREFIX: &str = "/admin/v1";
 
@@ -44,6 +46,8 @@ pub struct AdminApi {
     pub(crate) regions: RegionClient,
     pub(crate) comparison: RegionComparison,
     pub(crate) webhooks: Webhooks,
+    /// Of the buckets that a setup document creates.
+    pub(crate) ownership: Ownership,
 }
 
 impl AdminApi {
@@ -54,13 +58,14 @@ impl AdminApi {
         regions: RegionClient,
         comparison: RegionComparison,
         webhooks: Webhooks,
+        ownership: Ownership,
     ) -> Self {
         // Any region is accepted, because an admin need not know that of the node's S3 API. SigV2 is only needed for
         // S3.
         let options =
             AuthOptions { service: SIGNING_SERVICE, region: None, sigv2_presigned: false, sigv2_headers: false };
         let authenticator = Arc::new(Authenticator::new(options));
-        Self { services, authenticator, system, peering, regions, comparison, webhooks }
+        Self { services, authenticator, system, peering, regions, comparison, webhooks, ownership }
     }
 
     /// Returns the data that is still to be copied to complete all moves of groups.
@@ -87,6 +92,7 @@ impl AdminApi {
             .route(&path("/encryption-keys/{name}/rotate"), post(encryption_keys::rotate))
             .route(&path("/buckets"), get(list_buckets).post(create_bucket))
             .route(&path("/buckets/{name}"), delete(delete_bucket).patch(update_bucket))
+            .route(&path("/setup"), post(apply_setup))
             .route(&path("/rate-limits"), get(rate_limits::list).post(rate_limits::set))
             .route(&path("/tokens"), get(list_tokens).post(create_token))
             .route(&path("/tokens/{id}"), delete(revoke_token))

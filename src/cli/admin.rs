@@ -3,8 +3,8 @@
 use clap::{Args, Subcommand};
 
 use crate::cli::{
-    bucket, clock, cluster, encryption_key, group, key, limit, lost, master_key, node, notification_target, region,
-    scrub, status, token, trace, user,
+    apply, bucket, clock, cluster, encryption_key, group, key, limit, lost, master_key, node, notification_target,
+    region, scrub, status, token, trace, user,
 };
 use onggi_base::config::tls::authority_path;
 use onggi_client::connection::ConnectionArguments;
@@ -33,6 +33,8 @@ enum Noun {
     /// Manage the buckets of all users
     #[command(subcommand)]
     Bucket(bucket::BucketCommand),
+    /// Create and update the users, keys and buckets that a file declares
+    Apply(apply::ApplyArguments),
     /// List the limits on requests and bytes per second; `limit` of `user`, `key` and `bucket` sets them
     Limits,
     /// Copy the buckets of another S3 store, with all versions; repeat it until the switch
@@ -96,6 +98,7 @@ pub async fn run(arguments: AdminArguments) -> anyhow::Result<()> {
         Noun::Key(command) => key::run(&client, command, json).await,
         Noun::EncryptionKey(command) => encryption_key::run(&client, command, json).await,
         Noun::Bucket(command) => bucket::run(&client, command, json).await,
+        Noun::Apply(arguments) => apply::run(&client, arguments, json).await,
         Noun::Limits => limit::list(&client, json).await,
         Noun::Import(arguments) => onggi_import::run(&client, &connection, arguments).await,
         Noun::Cluster(command) => cluster::run(&client, command, json).await,

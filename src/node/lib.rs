@@ -29,6 +29,7 @@ mod options;
 mod peers;
 mod registration;
 mod roster;
+mod setup;
 mod shares;
 mod small_files;
 mod spare_copies;
@@ -190,6 +191,8 @@ impl Node {
         damage: Arc<DamageLog>,
         extension: Option<Arc<dyn Extension>>,
     ) -> Result<Self> {
+        // A fault in it ends the start before any disk is touched.
+        setup::read(&config)?;
         let descriptors = Budget::of_process(config.data_dirs().len(), config.gateway.connections_max)?;
         // Bind before any disk is touched: an address that is in use is the most common mistake.
         let s3 = bind("s3", config.s3.listen, config.s3.proxy_protocol, &config).await?;
@@ -327,6 +330,7 @@ impl Node {
                         .await?;
                 let name = first.services.identity.cluster_name().await.context("read the cluster's name")?;
                 system.set_cluster_name(name);
+                setup::apply(config, &first.admin).await?;
                 Ok(root_key)
             };
             let prepared = tokio::select! {
@@ -447,6 +451,7 @@ pub fn check(config: &Config) -> Result<()> {
     for (setting, path) in secrets.iter().filter_map(|(setting, path)| Some((setting, path.as_ref()?))) {
         onggi_base::text::read_file(path).with_context(|| format!("`{setting}`: cannot read {}", path.display()))?;
     }
+    setup::read(config)?;
     options::services(config, Arc::default()).map(drop)
 }
 

@@ -58,6 +58,7 @@ pub struct LocalNode {
     pub services: Services,
     pub s3: S3Api,
     pub web: Web,
+    pub admin: AdminApi,
     pub region_sender: RegionSender,
     pub notification_sender: NotificationSender,
     /// In the order in which they stop: registration first, peers last.
@@ -233,13 +234,15 @@ impl LocalNode {
         let logs = (region.clone(), parts.config.s3.access_log_delay);
         let webhooks = Webhooks::new(options::target_endpoints(&parts.config), services.notifications.clone(), region)?;
         let (callers, system) = (region_client.clone(), parts.system.clone());
-        let admin = AdminApi::new(services.clone(), system, peering, callers, comparison, webhooks.clone());
+        let ownership = options::s3(&parts.config).ownership;
+        let admin = AdminApi::new(services.clone(), system, peering, callers, comparison, webhooks.clone(), ownership);
         let accounts = Accounts::new(&services, &parts.config.web.redirect_uris);
         let presigner = options::presigner(&parts.config, parts.bound);
         let drive_api = DriveApi::new(services.clone(), presigner, master_key).with_options(parts.drive.clone());
         let cors = Cors::new(&parts.config.web.origins);
         let pages = Pages { system: parts.system.clone(), metrics: parts.metrics.clone() };
-        let web = Web::new(admin, accounts, BucketApi { s3: s3.clone(), drive: drive_api }, regions, pages, cors);
+        let web =
+            Web::new(admin.clone(), accounts, BucketApi { s3: s3.clone(), drive: drive_api }, regions, pages, cors);
 
         let renewal = Renewal::new(&data_dir, membership.clone(), mesh.clone());
         let registration = Registration::new(membership, established, described, renewal);
@@ -259,6 +262,7 @@ impl LocalNode {
             services,
             s3,
             web,
+            admin,
             region_sender,
             notification_sender,
             parts: Mutex::new(vec![Part::new(), peers]),

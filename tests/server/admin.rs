@@ -139,6 +139,7 @@ const ROUTES: &[(Method, &str)] = &[
     (Method::GET, "/buckets"),
     (Method::POST, "/buckets"),
     (Method::DELETE, "/buckets/first"),
+    (Method::POST, "/setup"),
     (Method::GET, "/rate-limits"),
     (Method::POST, "/rate-limits"),
     (Method::GET, "/tokens"),

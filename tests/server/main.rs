@@ -32,6 +32,7 @@ mod regions;
 mod s3_client;
 mod secrets;
 mod service_unit;
+mod setup;
 mod shares;
 mod slow_put;
 mod start;

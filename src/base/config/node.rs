@@ -15,5 +15,7 @@ section! {
         /// requests are fitted to it. If empty, it is the limit of the cgroup at the start, or else the machine's memory,
         /// of which requests take 4GiB at most.
         memory_bytes: Option<ByteSize> = None;
+        /// File that declares users, keys and buckets, and is applied at each start. `ONGGI_SETUP` may hold its text instead.
+        setup_file: Option<PathBuf> = None;
     }
 }

@@ -13,7 +13,7 @@ use crate::text;
 pub const DEFAULT_FILE: &str = "onggi.toml";
 
 /// Variables that begin with `ONGGI_` but are not settings: secrets, and variables that the command line reads.
-const OTHER_VARIABLES: [&str; 11] = [
+const OTHER_VARIABLES: [&str; 12] = [
     "ONGGI_CONFIG",
     "ONGGI_ENDPOINT",
     "ONGGI_CA",
@@ -21,6 +21,7 @@ const OTHER_VARIABLES: [&str; 11] = [
     "ONGGI_ROOT_ACCESS_KEY",
     "ONGGI_ROOT_SECRET_KEY",
     "ONGGI_MASTER_KEY",
+    "ONGGI_SETUP",
     "ONGGI_JOIN_TOKEN",
     "ONGGI_REGION_TOKEN",
     "ONGGI_NOTIFICATION_TOKEN",

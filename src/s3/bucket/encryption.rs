@@ -206,7 +206,7 @@ pub fn write(encryption: &Encryption, headers: &mut HeaderMap) {
     }
 }
 
-fn parse_configuration(document: &[u8]) -> Result<BucketEncryption> {
+pub fn parse_configuration(document: &[u8]) -> Result<BucketEncryption> {
     let root = parse(document, "ServerSideEncryptionConfiguration")?;
     let [rule] = &root.children[..] else { return Err(malformed()) };
     let has_bucket_key = rule.text("BucketKeyEnabled").map_or(Ok(false), str::parse).map_err(|_| malformed())?;

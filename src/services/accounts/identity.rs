@@ -278,6 +278,11 @@ impl IdentityService {
         outcome
     }
 
+    /// A secret that cannot be decrypted is another one.
+    pub fn has_secret(&self, key: &AccessKeyRecord, secret: &Secret) -> bool {
+        self.unsealed(key).is_ok_and(|known| known == *secret)
+    }
+
     fn unsealed(&self, key: &AccessKeyRecord) -> Result<Secret> {
         let opened =
             self.secret_box.open(&key.access_key, &key.sealed_secret).map_err(|error| Error::Secret(error.into()))?;

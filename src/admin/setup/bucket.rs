@@ -1,0 +1,346 @@
+//! A bucket in a setup document: its short forms, and making its settings hold.
+//! Does not own: the rules for settings. A short form becomes a document of S3, and goes through the parser of the S3 API.
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use onggi_base::http::xml_writer::XmlWriter;
+use onggi_base::text::straightened;
+use onggi_cluster::client::bucket_steps::NewBucket;
+use onggi_cluster::metadata::bucket::{BucketEncryption, BucketRecord, BucketSetting, Versioning};
+use onggi_cluster::metadata::lifecycle::{LifecycleRule, SmallObjects};
+use onggi_cluster::metadata::notification::NotificationRule;
+use onggi_cluster::metadata::object::Pairs;
+use onggi_cluster::metadata::object::lock::DefaultRetention;
+use onggi_s3::bucket::cors::{self, CorsRule};
+use onggi_s3::bucket::{encryption, lifecycle, notification};
+use onggi_s3::error::S3Error;
+use onggi_s3::object::tagging::check_bucket_tags;
+use onggi_s3::object_lock;
+use onggi_services::access::policy::Policy;
+use onggi_services::{BucketName, Principal};
+use onggi_storage_engine::format::Level;
+use serde_json::{Value as Json, json};
+
+use crate::setup::apply::{Run, created, existing};
+use crate::setup::document::{ROOT, quota};
+use crate::setup::fields::{Entry, Value};
+
+/// Marks the statement of `public_read` among the others of a policy.
+const PUBLIC_READ: &str = "SetupPublicRead";
+
+#[derive(Debug)]
+pub struct Bucket {
+    pub place: String,
+    name: BucketName,
+    owner: Option<String>,
+    versioning: Option<bool>,
+    lock: Option<Lock>,
+    quota_bytes: Option<Option<u64>>,
+    public_read: Option<bool>,
+    policy: Option<String>,
+    /// In the stored form.
+    cors: Option<String>,
+    lifecycle: Option<Vec<LifecycleRule>>,
+    encryption: Option<BucketEncryption>,
+    tags: Pairs,
+    notifications: Option<Vec<NotificationRule>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Lock {
+    Off,
+    /// With whatever default retention the bucket has.
+    On,
+    With(Option<DefaultRetention>),
+}
+
+impl Bucket {
+    pub fn parse(entry: &Entry) -> Result<Self> {
+        entry.allow(
+            "owner versioning object_lock quota public_read policy cors expire_days expire_old_versions_days lifecycle \
+             encryption tags notifications",
+        )?;
+        let bucket = Self {
+            place: entry.place(),
+            name: BucketName::parse(&entry.name).with_context(|| entry.place())?,
+            owner: entry.read("owner", Value::word)?,
+            versioning: entry.read("versioning", Value::switch)?,
+            lock: entry.read("object_lock", parse_lock)?,
+            quota_bytes: entry.read("quota", quota)?,
+            public_read: entry.read("public_read", Value::switch)?,
+            policy: entry.read("policy", Value::word)?.map(|policy| straightened(&policy)),
+            cors: entry.read("cors", parse_cors)?,
+            lifecycle: parse_lifecycle(entry)?,
+            encryption: entry.read("encryption", parse_encryption)?,
+            tags: entry.read("tags", parse_tags)?.unwrap_or_default(),
+            notifications: entry.read("notifications", parse_notifications)?,
+        };
+        bucket.check().map_err(|error| entry.fault(error))?;
+        Ok(bucket)
+    }
+
+    fn check(&self) -> Result<()> {
+        ensure!(!self.name.is_of_drive(), "the name is reserved for a drive");
+        ensure!(!self.is_locked() || self.versioning != Some(false), "Object Lock needs versioning");
+        if let Some(policy) = &self.policy {
+            Policy::parse_stored(policy, &self.name, Level::NEWEST).context("`policy`")?;
+        }
+        self.policy_after("").map(drop)
+    }
+
+    fn is_locked(&self) -> bool {
+        self.lock.is_some_and(|lock| lock != Lock::Off)
+    }
+
+    /// Returns the policy that the bucket must have, if it has `standing` now. `public_read` keeps other statements.
+    pub fn policy_after(&self, standing: &str) -> Result<String> {
+        let base = self.policy.as_deref().unwrap_or(standing);
+        let Some(is_public) = self.public_read else { return Ok(base.to_owned()) };
+        let mut policy: Json =
+            if base.is_empty() { json!({"Version": "2012-10-17"}) } else { serde_json::from_str(base)? };
+        let before = match policy.get("Statement") {
+            Some(Json::Array(statements)) => statements.clone(),
+            one => one.cloned().into_iter().collect(),
+        };
+        let mut after: Vec<Json> = before.iter().filter(|statement| statement["Sid"] != PUBLIC_READ).cloned().collect();
+        if is_public {
+            let objects = format!("arn:aws:s3:::{}/*", self.name);
+            after.push(
+                json!({"Sid": PUBLIC_READ, "Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": objects}),
+            );
+        }
+        if after.is_empty() {
+            return Ok(String::new());
+        }
+        let is_same = after == before;
+        policy["Statement"] = Json::Array(after);
+        let policy = if is_same { base.to_owned() } else { policy.to_string() };
+        let is_private = !Policy::parse_stored(&policy, &self.name, Level::NEWEST)?.is_public();
+        ensure!(is_public || is_private, "`public_read` is false, but the policy is public: declare another `policy`");
+        Ok(policy)
+    }
+
+    pub async fn apply(&self, run: &mut Run<'_>) -> Result<()> {
+        let (api, name) = (run.api, &self.name);
+        let buckets = &api.services.buckets;
+        let standing_owner = existing(buckets.owner(name).await)?;
+        let owner = match (&self.owner, standing_owner) {
+            (None, Some(owner)) => Some(Principal::new(api.services.identity.user(owner).await?, String::new())),
+            (owner, _) => run.owner(owner.as_deref().unwrap_or(ROOT)).await?,
+        };
+        let is_owners = standing_owner.is_none() || standing_owner == owner.as_ref().map(|owner| owner.user);
+        ensure!(is_owners, "the bucket belongs to another user");
+        self.check_named(run, owner.as_ref()).await?;
+        let Some(owner) = owner else {
+            run.must(format!("create bucket {name}"));
+            return Ok(());
+        };
+        if standing_owner.is_none() || existing(buckets.get(&owner, name).await)?.is_none() {
+            if !run.must(format!("create bucket {name}")) {
+                return Ok(());
+            }
+            let new = NewBucket { object_lock: self.is_locked(), ownership: api.ownership, ..NewBucket::default() };
+            created(buckets.create(&owner, name, new).await)?;
+        }
+        let record = buckets.get(&owner, name).await?;
+        let mut settings = self.changed_settings(&record)?;
+        let standing_policy = api.services.policies.document(&owner, name).await?;
+        let policy = self.policy_after(&standing_policy)?;
+        if policy != standing_policy {
+            settings.push(("policy", BucketSetting::Policy(policy)));
+        }
+        for (what, setting) in settings {
+            if run.must(format!("set the {what} of bucket {name}")) {
+                buckets.set_bucket_setting(&owner, name, setting).await.context(what)?;
+            }
+        }
+        self.apply_rules(run, &owner).await
+    }
+
+    /// Checks that the key and the webhooks exist. `owner` is `None` if it does not exist yet.
+    async fn check_named(&self, run: &Run<'_>, owner: Option<&Principal>) -> Result<()> {
+        let services = &run.api.services;
+        if let Some(key) = self.encryption.as_ref().and_then(BucketEncryption::named_key) {
+            match owner {
+                Some(owner) => services.encryption.require_key(owner.user, key).await.context("`encryption`")?,
+                None => services.encryption.key(key).await.map(drop).context("`encryption`")?,
+            }
+        }
+        for rule in self.notifications.as_deref().unwrap_or_default() {
+            let target = rule.target().unwrap_or_default();
+            let is_known = run.document.webhooks.iter().any(|webhook| webhook.name == target)
+                || services.notifications.targets().await?.iter().any(|(known, _)| known.name == target);
+            ensure!(is_known, "there is no webhook {target}: declare it in [webhooks.{target}]");
+        }
+        Ok(())
+    }
+
+    /// Returns them in the order in which they can be set.
+    fn changed_settings(&self, record: &BucketRecord) -> Result<Vec<(&'static str, BucketSetting)>> {
+        let mut settings = Vec::new();
+        let turns_off = self.lock == Some(Lock::Off) || self.versioning == Some(false);
+        ensure!(record.object_lock.is_none() || !turns_off, "Object Lock and its versioning cannot be turned off");
+        let is_versioned = record.versioning == Versioning::Enabled;
+        if !is_versioned && (self.versioning == Some(true) || self.is_locked()) {
+            settings.push(("versioning", BucketSetting::Versioning(Versioning::Enabled)));
+        } else if is_versioned && self.versioning == Some(false) {
+            settings.push(("versioning", BucketSetting::Versioning(Versioning::Suspended)));
+        }
+        match (self.lock, record.object_lock.map(|lock| lock.default_retention)) {
+            (Some(Lock::On), None) => settings.push(("Object Lock", BucketSetting::ObjectLock(None))),
+            (Some(Lock::With(retention)), standing) if standing != Some(retention) => {
+                settings.push(("Object Lock", BucketSetting::ObjectLock(retention)));
+            }
+            _ => {}
+        }
+        if let Some(bytes) = self.quota_bytes.filter(|bytes| *bytes != record.quota_bytes) {
+            settings.push(("quota", BucketSetting::Quota(bytes)));
+        }
+        if let Some(encryption) = self.encryption.clone().filter(|encryption| *encryption != record.encryption) {
+            settings.push(("encryption", BucketSetting::Encryption(encryption)));
+        }
+        if let Some(cors) = self.cors.clone().filter(|cors| *cors.as_bytes() != *record.cors) {
+            settings.push(("CORS rules", BucketSetting::Cors(cors.into())));
+        }
+        if !self.tags.iter().all(|tag| record.tags.contains(tag)) {
+            let mut tags = record.tags.clone();
+            tags.retain(|(name, _)| self.tags.iter().all(|(declared, _)| declared != name));
+            tags.extend(self.tags.clone());
+            check_bucket_tags(&tags).map_err(refused)?;
+            settings.push(("tags", BucketSetting::Tags(tags)));
+        }
+        Ok(settings)
+    }
+
+    async fn apply_rules(&self, run: &mut Run<'_>, owner: &Principal) -> Result<()> {
+        let (api, name) = (run.api, &self.name);
+        let services = &api.services;
+        if let Some(rules) = &self.lifecycle
+            && services.lifecycle.rules(owner, name).await?.is_none_or(|standing| standing.rules != *rules)
+            && run.must(format!("set the lifecycle rules of bucket {name}"))
+        {
+            services.lifecycle.set_rules(owner, name, rules.clone(), SmallObjects::default()).await?;
+        }
+        if let Some(rules) = &self.notifications
+            && services.notifications.rules(owner, name).await? != *rules
+            && run.must(format!("set the notifications of bucket {name}"))
+        {
+            services.notifications.set_rules(owner, name, rules.clone()).await?;
+        }
+        Ok(())
+    }
+}
+
+fn refused(error: S3Error) -> anyhow::Error {
+    anyhow!("{}", error.message)
+}
+
+/// `true`, `false`, a default retention like `governance 30d`, or XML.
+fn parse_lock(value: &Value) -> Result<Lock> {
+    if let Value::Switch(is_on) = value {
+        return Ok(if *is_on { Lock::On } else { Lock::Off });
+    }
+    let mut text = value.word()?;
+    if !text.starts_with('<') {
+        let expected = "expected true, a default retention like \"governance 30d\" or \"compliance 7y\", or XML";
+        let upper = text.to_ascii_uppercase();
+        let (mode, period) = upper.split_once(' ').context(expected)?;
+        object_lock::parse_mode(mode).context(expected)?;
+        let count: u32 =
+            period.strip_suffix(['D', 'Y']).and_then(|count| count.trim().parse().ok()).context(expected)?;
+        let unit = if period.ends_with('D') { "Days" } else { "Years" };
+        text = format!(
+            "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>\
+             <Mode>{mode}</Mode><{unit}>{count}</{unit}></DefaultRetention></Rule></ObjectLockConfiguration>"
+        );
+    }
+    object_lock::parse_configuration(text.as_bytes()).map(Lock::With).map_err(refused)
+}
+
+/// A list of origins that may send any request, or XML.
+fn parse_cors(value: &Value) -> Result<String> {
+    let text = match value {
+        Value::Text(text) if text.trim_start().starts_with('<') => value.word()?,
+        _ => cors::to_xml(&[CorsRule {
+            allowed_origins: value.list()?,
+            allowed_methods: ["GET", "HEAD", "PUT", "POST", "DELETE"].map(str::to_owned).to_vec(),
+            allowed_headers: vec!["*".to_owned()],
+            // Browsers need it to complete a multipart upload.
+            expose_headers: vec!["ETag".to_owned()],
+            ..CorsRule::default()
+        }]),
+    };
+    Ok(cors::to_xml(&cors::parse_request(text.as_bytes()).map_err(refused)?))
+}
+
+fn parse_lifecycle(entry: &Entry) -> Result<Option<Vec<LifecycleRule>>> {
+    let mut actions = String::new();
+    for (key, action, unit) in [
+        ("expire_days", "Expiration", "Days"),
+        ("expire_old_versions_days", "NoncurrentVersionExpiration", "NoncurrentDays"),
+    ] {
+        if let Some(days) = entry.read(key, parse_days)? {
+            actions.push_str(&format!("<{action}><{unit}>{days}</{unit}></{action}>"));
+        }
+    }
+    let text = match (entry.read("lifecycle", Value::word)?, actions.is_empty()) {
+        (None, true) => return Ok(None),
+        (Some(text), true) => text,
+        (None, false) => format!(
+            "<LifecycleConfiguration><Rule><ID>setup</ID><Status>Enabled</Status><Filter/>{actions}</Rule>\
+             </LifecycleConfiguration>"
+        ),
+        (Some(_), false) => bail!("{}: choose either `lifecycle` or days", entry.place()),
+    };
+    let at = entry.get("lifecycle").unwrap_or(entry);
+    lifecycle::parse_configuration(text.as_bytes()).map(Some).map_err(|error| at.fault(refused(error)))
+}
+
+fn parse_days(value: &Value) -> Result<u32> {
+    value.word().ok().and_then(|days| days.parse::<u32>().ok()).context("expected a number of days")
+}
+
+/// `true` for the cluster's key, `false`, the name of a key, or XML.
+fn parse_encryption(value: &Value) -> Result<BucketEncryption> {
+    let key = match value {
+        Value::Switch(false) => return Ok(BucketEncryption::default()),
+        Value::Switch(true) => None,
+        _ => Some(value.word()?),
+    };
+    let text = match key {
+        Some(text) if text.starts_with('<') => text,
+        key => XmlWriter::root("ServerSideEncryptionConfiguration", |xml| {
+            xml.nest("Rule", |xml| {
+                xml.nest("ApplyServerSideEncryptionByDefault", |xml| {
+                    xml.text("SSEAlgorithm", if key.is_some() { "aws:kms" } else { "AES256" });
+                    xml.text_if("KMSMasterKeyID", key.as_deref());
+                });
+            });
+        }),
+    };
+    encryption::parse_configuration(text.as_bytes()).map_err(refused)
+}
+
+fn parse_tags(value: &Value) -> Result<Pairs> {
+    let mut tags = Pairs::new();
+    for tag in value.table()? {
+        let Value::Text(text) = &tag.value else { bail!("the value of each tag must be a text in quotes") };
+        tags.push((tag.name.clone(), text.clone()));
+    }
+    check_bucket_tags(&tags).map_err(refused)?;
+    Ok(tags)
+}
+
+/// The name of a webhook that is told of all new and removed objects, or XML.
+fn parse_notifications(value: &Value) -> Result<Vec<NotificationRule>> {
+    let mut text = value.word()?;
+    if !text.starts_with('<') {
+        text = notification::to_xml(&[NotificationRule {
+            id: "setup".to_owned(),
+            arn: format!("arn:minio:sqs::{text}:webhook"),
+            events: vec!["s3:ObjectCreated:*".to_owned(), "s3:ObjectRemoved:*".to_owned()],
+            prefix: None,
+            suffix: None,
+        }]);
+    }
+    notification::parse_configuration(text.as_bytes()).map_err(refused)
+}

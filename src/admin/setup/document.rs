@@ -1,0 +1,203 @@
+//! What a setup document declares, and every check that needs no cluster.
+//! Invariant: `None` is what the document leaves out, and stays as it is.
+
+use anyhow::{Context, Result, anyhow, ensure};
+use onggi_base::config::setting::{ByteSize, Setting};
+use onggi_base::http::timestamp::parse_iso_8601;
+use onggi_base::text::straightened;
+use onggi_cluster::metadata::account::iam::KeyRights;
+use onggi_cluster::metadata::limits::DESCRIPTION_BYTES;
+use onggi_cluster::metadata::names::check_user_name;
+use onggi_cluster::metadata::notification::is_target_name;
+use onggi_services::access::key_limits::Reach;
+use onggi_services::access::policy::Policy;
+use onggi_services::accounts::identity::KeyTerms;
+use onggi_services::accounts::{check_password, user_name};
+use onggi_services::{KeyPair, Secret};
+
+use crate::setup::bucket::Bucket;
+use crate::setup::fields::{self, Entry, Lookup, Value};
+
+/// The owner of whatever names none.
+pub const ROOT: &str = "root";
+
+const DAY_S: u64 = 86_400;
+
+#[derive(Debug, Default)]
+pub struct Document {
+    pub(super) users: Vec<User>,
+    pub(super) iam_users: Vec<IamUser>,
+    pub(super) keys: Vec<Key>,
+    pub(super) webhooks: Vec<Webhook>,
+    pub(super) buckets: Vec<Bucket>,
+}
+
+#[derive(Debug)]
+pub struct User {
+    pub place: String,
+    pub name: String,
+    pub admin: Option<bool>,
+    pub quota_bytes: Option<Option<u64>>,
+    pub password: Option<Secret>,
+}
+
+#[derive(Debug)]
+pub struct IamUser {
+    pub place: String,
+    pub name: String,
+    pub owner: String,
+    pub policy: Option<String>,
+    /// Names of built-in or managed policies.
+    pub attach: Vec<String>,
+}
+
+#[derive(Debug)]
+pub struct Key {
+    pub place: String,
+    pub pair: KeyPair,
+    pub owner: String,
+    pub description: Option<String>,
+    /// `Some(None)`: all rights of the owner.
+    pub rights: Option<Option<KeyRights>>,
+    pub expires_ms: Option<Option<u64>>,
+}
+
+#[derive(Debug)]
+pub struct Webhook {
+    pub place: String,
+    pub name: String,
+    pub url: Secret,
+    pub token: Option<Secret>,
+}
+
+impl Document {
+    pub(super) fn parse(text: &str, lookup: &mut Lookup<'_>) -> Result<Self> {
+        let root = fields::parse(text, lookup)?;
+        root.allow("users iam_users keys webhooks buckets")?;
+        let mut document = Self::default();
+        for entry in named(&root, "users")? {
+            let is_repeated = document.users.iter().any(|user| user_name::is_same(&user.name, &entry.name));
+            ensure!(!is_repeated, "{}: the user is declared twice", entry.place());
+            document.users.push(user(entry)?);
+        }
+        for entry in named(&root, "iam_users")? {
+            document.iam_users.push(iam_user(entry)?);
+        }
+        for entry in named(&root, "keys")? {
+            document.keys.push(key(entry, &document.iam_users)?);
+        }
+        for entry in named(&root, "webhooks")? {
+            document.webhooks.push(webhook(entry)?);
+        }
+        for entry in named(&root, "buckets")? {
+            document.buckets.push(Bucket::parse(entry)?);
+        }
+        Ok(document)
+    }
+}
+
+fn named<'a>(root: &'a Entry, kind: &str) -> Result<&'a [Entry]> {
+    let Some(entry) = root.get(kind) else { return Ok(&[]) };
+    entry.value.table().with_context(|| entry.place())
+}
+
+fn user(entry: &Entry) -> Result<User> {
+    entry.allow("admin quota password")?;
+    let (place, name) = (entry.place(), entry.name.clone());
+    check_user_name(&name).map_err(|problem| anyhow!("{place}: {problem}"))?;
+    let password = entry.read("password", Value::text)?.map(Secret::new);
+    if let Some(password) = &password {
+        check_password(&name, password).with_context(|| place.clone())?;
+    }
+    Ok(User {
+        place,
+        name,
+        admin: entry.read("admin", Value::switch)?,
+        quota_bytes: entry.read("quota", quota)?,
+        password,
+    })
+}
+
+fn iam_user(entry: &Entry) -> Result<IamUser> {
+    entry.allow("owner buckets prefix read_only policy attach")?;
+    let (place, name) = (entry.place(), entry.name.clone());
+    let owner = entry.read("owner", Value::word)?.unwrap_or_else(|| ROOT.to_owned());
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte);
+    let is_name = (1..=64).contains(&name.len()) && name.bytes().all(is_allowed);
+    ensure!(is_name, "{place}: the name must have 1 to 64 letters, digits and characters of +=,.@_-");
+    ensure!(name != owner, "{place}: an IAM user cannot have the name of its owner");
+    let policy = limits(entry)?.map(|policy| policy.unwrap_or_else(|| Reach::default().to_policy()));
+    Ok(IamUser { place, name, owner, policy, attach: entry.read("attach", Value::list)?.unwrap_or_default() })
+}
+
+fn key(entry: &Entry, iam_users: &[IamUser]) -> Result<Key> {
+    entry.allow("secret owner iam_user description buckets prefix read_only policy expires")?;
+    let place = entry.place();
+    let secret = entry.read("secret", Value::text)?.with_context(|| format!("{place}: `secret` is missing"))?;
+    let pair = KeyPair::chosen(entry.name.clone(), secret)
+        .map_err(|part| anyhow!("{place}: {}", part.problem("the access key", "`secret`")))?;
+    let description = entry.read("description", Value::text)?;
+    let is_plain = |text: &String| text.len() <= DESCRIPTION_BYTES && !text.chars().any(char::is_control);
+    ensure!(
+        description.iter().all(is_plain),
+        "{place}: `description` must be at most {DESCRIPTION_BYTES} bytes of plain text"
+    );
+    let iam_user = entry.read("iam_user", Value::word)?;
+    let declared = iam_users.iter().find(|user| Some(&user.name) == iam_user.as_ref());
+    let usual_owner = declared.map_or(ROOT, |user| user.owner.as_str());
+    let owner = entry.read("owner", Value::word)?.unwrap_or_else(|| usual_owner.to_owned());
+    let rights = match (iam_user, limits(entry)?) {
+        (Some(name), Some(Some(policy))) => Some(Some(KeyRights::IamUserWithin { name, policy })),
+        (Some(name), _) => Some(Some(KeyRights::IamUser(name))),
+        (None, limits) => limits.map(|policy| policy.map(KeyRights::Policy)),
+    };
+    Ok(Key { place, pair, owner, description, rights, expires_ms: entry.read("expires", end)? })
+}
+
+fn webhook(entry: &Entry) -> Result<Webhook> {
+    entry.allow("url token")?;
+    let (place, name) = (entry.place(), entry.name.clone());
+    ensure!(is_target_name(&name), "{place}: the name must be 1 to 64 letters, digits, `-` or `_`");
+    let url = entry.read("url", Value::word)?.with_context(|| format!("{place}: `url` is missing"))?;
+    let token = entry.read("token", Value::text)?;
+    let is_visible = |token: &String| !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic());
+    ensure!(token.iter().all(is_visible), "{place}: `token` must consist of visible ASCII characters");
+    Ok(Webhook { place, name, url: Secret::new(url), token: token.map(Secret::new) })
+}
+
+/// Returns the policy for the limits of `onggi admin key create`. `Some(None)`: they are declared, and limit nothing.
+fn limits(entry: &Entry) -> Result<Option<Option<String>>> {
+    let (buckets, prefix) = (entry.read("buckets", Value::list)?, entry.read("prefix", Value::text)?);
+    let (read_only, policy) = (entry.read("read_only", Value::switch)?, entry.read("policy", policy_of_identity)?);
+    if buckets.is_none() && prefix.is_none() && read_only.is_none() && policy.is_none() {
+        return Ok(None);
+    }
+    let reach = Reach::new(&buckets.unwrap_or_default(), prefix.unwrap_or_default(), read_only == Some(true))
+        .with_context(|| entry.place())?;
+    let terms = KeyTerms::choose(&reach, policy, None).map_err(|problem| anyhow!("{}: {problem}", entry.place()))?;
+    Ok(Some(terms.map(|terms| terms.policy)))
+}
+
+fn policy_of_identity(value: &Value) -> Result<String> {
+    let policy = straightened(&value.word()?);
+    Policy::parse_of_identity(&policy)?;
+    Ok(policy)
+}
+
+pub fn quota(value: &Value) -> Result<Option<u64>> {
+    match value.word()?.as_str() {
+        "none" => Ok(None),
+        size => ByteSize::parse(size).map(|size| Some(size.0)).map_err(|problem| anyhow!("{problem}, or \"none\"")),
+    }
+}
+
+/// A date stands for its end in UTC. It may have passed, or the day would come on which no node starts. A time from now
+/// is refused, because each start would extend it.
+fn end(value: &Value) -> Result<Option<u64>> {
+    let text = value.word()?;
+    if text == "never" {
+        return Ok(None);
+    }
+    let seconds = parse_iso_8601(&text).or_else(|| Some(parse_iso_8601(&format!("{text}T00:00:00Z"))? + DAY_S));
+    Ok(Some(seconds.context("expected a date like 2030-01-31, or \"never\"")? * 1000))
+}

@@ -1,0 +1,152 @@
+//! The TOML of a setup document: entries that know their line, with the values of files and variables filled in.
+//! Invariant: an error names the line and the key, and never a value, which may be a secret.
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use onggi_base::text::straightened;
+use toml::de::{DeTable, DeValue};
+
+/// Returns the text of `file:PATH` or `env:NAME`.
+pub type Lookup<'a> = dyn FnMut(&str) -> Result<String> + 'a;
+
+/// A document has kinds, names, fields and tags, in this order of depth.
+const DEPTH_OF_FIELDS: usize = 2;
+
+pub struct Entry {
+    pub name: String,
+    line: usize,
+    pub value: Value,
+}
+
+pub enum Value {
+    Text(String),
+    /// A number or a date.
+    Unquoted(String),
+    Switch(bool),
+    List(Vec<String>),
+    Table(Vec<Entry>),
+    Other,
+}
+
+pub fn parse(text: &str, lookup: &mut Lookup<'_>) -> Result<Entry> {
+    let mended = straightened(text);
+    let text = if DeTable::parse(text).is_err() && DeTable::parse(&mended).is_ok() { mended.as_str() } else { text };
+    let line_ends: Vec<usize> = text.match_indices('\n').map(|(at, _)| at).collect();
+    // The parser's own report quotes the line.
+    let root = DeTable::parse(text).map_err(|error| {
+        anyhow!("line {}: {}", line_of(&line_ends, error.span().map_or(0, |span| span.start)), error.message())
+    })?;
+    let value = Value::Table(entries(root.get_ref(), 0, &line_ends, lookup)?);
+    Ok(Entry { name: String::new(), line: 1, value })
+}
+
+fn line_of(line_ends: &[usize], at: usize) -> usize {
+    line_ends.partition_point(|end| *end < at) + 1
+}
+
+fn entries(table: &DeTable<'_>, depth: usize, line_ends: &[usize], lookup: &mut Lookup<'_>) -> Result<Vec<Entry>> {
+    let mut all = Vec::new();
+    for (key, value) in table.iter() {
+        let (name, line) = (key.get_ref().to_string(), line_of(line_ends, key.span().start));
+        let value = match value.get_ref() {
+            DeValue::String(text) => Value::Text(text.to_string()),
+            DeValue::Integer(number) => Value::Unquoted(number.to_string()),
+            DeValue::Datetime(date) => Value::Unquoted(date.to_string()),
+            DeValue::Boolean(is_on) => Value::Switch(*is_on),
+            DeValue::Array(items) => {
+                let texts = items.iter().map(|item| item.get_ref().as_str().map(str::to_owned));
+                texts.collect::<Option<Vec<String>>>().map_or(Value::Other, Value::List)
+            }
+            DeValue::Table(inner) if depth <= DEPTH_OF_FIELDS => {
+                Value::Table(entries(inner, depth + 1, line_ends, lookup)?)
+            }
+            DeValue::Table(_) | DeValue::Float(_) => Value::Other,
+        };
+        let mut entry = Entry { name, line, value };
+        if let Some(source) = entry.source().filter(|_| depth == DEPTH_OF_FIELDS) {
+            let text = lookup(&source).with_context(|| entry.place())?;
+            entry.value = Value::Text(text.trim_end_matches('\n').to_owned());
+        }
+        all.push(entry);
+    }
+    all.sort_by_key(|entry| entry.line);
+    Ok(all)
+}
+
+impl Entry {
+    pub fn place(&self) -> String {
+        format!("line {}, `{}`", self.line, self.name.escape_debug())
+    }
+
+    /// Recognises `{ file = "PATH" }` and `{ env = "NAME" }`. A tag may have either name.
+    fn source(&self) -> Option<String> {
+        let [Entry { name, value: Value::Text(text), .. }] = self.children() else { return None };
+        (self.name != "tags" && matches!(name.as_str(), "file" | "env")).then(|| format!("{name}:{text}"))
+    }
+
+    pub fn children(&self) -> &[Entry] {
+        match &self.value {
+            Value::Table(entries) => entries,
+            _ => &[],
+        }
+    }
+
+    /// Fails unless this is a table with no other keys than `known`, which are separated by spaces.
+    pub fn allow(&self, known: &str) -> Result<()> {
+        self.value.table().with_context(|| self.place())?;
+        let is_unknown = |entry: &&Entry| !known.split(' ').any(|name| name == entry.name);
+        let Some(unknown) = self.children().iter().find(is_unknown) else { return Ok(()) };
+        let may_be_dotted = !self.name.is_empty() && matches!(unknown.value, Value::Table(_));
+        let hint = if may_be_dotted { "; a name with dots needs quotes" } else { "" };
+        bail!("{}: unknown key, expected one of: {}{hint}", unknown.place(), known.replace(' ', ", "))
+    }
+
+    pub fn get(&self, name: &str) -> Option<&Entry> {
+        self.children().iter().find(|entry| entry.name == name)
+    }
+
+    pub fn read<T>(&self, name: &str, parse: fn(&Value) -> Result<T>) -> Result<Option<T>> {
+        let Some(entry) = self.get(name) else { return Ok(None) };
+        parse(&entry.value).map(Some).map_err(|error| entry.fault(error))
+    }
+
+    /// Adds the place to an error.
+    pub fn fault(&self, error: anyhow::Error) -> anyhow::Error {
+        error.context(self.place())
+    }
+}
+
+impl Value {
+    pub fn text(&self) -> Result<String> {
+        match self {
+            Self::Text(text) => Ok(text.clone()),
+            _ => bail!(r#"expected a text in quotes, {{ file = "PATH" }} or {{ env = "NAME" }}"#),
+        }
+    }
+
+    /// Like `text`, where the quotes may be left out.
+    pub fn word(&self) -> Result<String> {
+        match self {
+            Self::Unquoted(text) => Ok(text.clone()),
+            _ => Ok(self.text()?.trim().to_owned()),
+        }
+    }
+
+    pub fn switch(&self) -> Result<bool> {
+        let Self::Switch(is_on) = self else { bail!("expected true or false, without quotes") };
+        Ok(*is_on)
+    }
+
+    /// An empty list is refused, because no buckets would stand for all of them.
+    pub fn list(&self) -> Result<Vec<String>> {
+        let Self::List(items) = self else { bail!(r#"expected a list of texts, like ["a", "b"]"#) };
+        ensure!(!items.is_empty(), "the list is empty");
+        Ok(items.clone())
+    }
+
+    pub fn table(&self) -> Result<&[Entry]> {
+        let Self::Table(entries) = self else {
+            bail!("expected a table, like [buckets.NAME] or {{ name = \"value\" }}")
+        };
+        Ok(entries)
+    }
+}
