@@ -42,6 +42,14 @@ section! {
         unchecked_max: Duration = Duration::from_secs(7 * 24 * 60 * 60);
         /// The user whose IAM groups and policies the role `claims` gives.
         account: String = String::new();
+        /// The claim that names its policies.
+        policy_claim: String = "policy".into();
+        /// Policies that the role `claims` gives to everybody.
+        policies: Vec<String> = Vec::new();
+        /// Another name of that role, in any ARN.
+        claims_role: String = String::new();
+        /// If false, nobody signs in or assumes the role `self`.
+        own_users: bool = true;
         /// More issuers, whose tokens can only assume roles that trust them, like that of a Kubernetes cluster.
         role_issuers: Vec<SafeUrl> = Vec::new();
         /// `ISSUER=FILE` for those of them that give their keys only for a token.

@@ -139,7 +139,8 @@ impl SingleSignOn {
 
     /// Returns the name of the provider, if people can sign in with one.
     pub fn name(&self) -> Option<&str> {
-        self.options.main.as_ref().map(|_| self.options.config.name.as_str())
+        let config = &self.options.config;
+        self.options.main.as_ref().filter(|_| config.own_users).map(|_| config.name.as_str())
     }
 
     fn main(&self) -> Result<&Provider, Refused> {
@@ -276,6 +277,9 @@ impl SingleSignOn {
         issued_ms: u64,
     ) -> Result<UserRecord, Refused> {
         let (config, subject) = (&self.options.config, self.subject_of(claims)?);
+        if !config.own_users {
+            return Err(Refused::NotAdmitted("people have no users of their own here (`oidc.own_users`)".into()));
+        }
         let name = match self.person_of(claims).await? {
             Some(person) => self.identity.user(person.user).await?.name,
             None => {
@@ -365,6 +369,7 @@ impl SingleSignOn {
     pub async fn known_user_of(&self, bearer: &WebIdentity) -> Result<Option<UserId>, Refused> {
         let Ok(claims) = bearer.of_person() else { return Ok(None) };
         match self.person_of(claims).await? {
+            Some(person) if !self.options.config.own_users => Ok(Some(self.enabled(person.user).await?.id)),
             Some(_) => Ok(Some(self.user_of(bearer).await?.id)),
             None => Ok(None),
         }
@@ -375,7 +380,12 @@ impl SingleSignOn {
         !self.options.config.account.is_empty()
     }
 
-    /// Returns that account, and the stored names that the claims give: its groups, and the policies in `policy`.
+    /// Returns whether the ARN has the name in `oidc.claims_role`.
+    pub fn is_claims_role(&self, arn: &str) -> bool {
+        arn.split_once(":role/").is_some_and(|(_, name)| !name.is_empty() && name == self.options.config.claims_role)
+    }
+
+    /// Returns that account, and the stored names of the groups and policies that the bearer gets.
     pub async fn links_of(&self, bearer: &WebIdentity) -> Result<(UserId, Vec<String>), Refused> {
         let (claims, config) = (bearer.of_person()?, &self.options.config);
         let account = match self.identity.user_by_name(&config.account).await {
@@ -385,11 +395,11 @@ impl SingleSignOn {
         // Keycloak writes the path of a group.
         let groups = claims.texts(&config.groups_claim).into_iter();
         let groups = groups.map(|group| format!("{GROUP}{}", group.trim_start_matches('/')));
-        let policies = claims.texts("policy").join(",");
+        let policies = [claims.texts(&config.policy_claim).join(","), config.policies.join(",")].join(",");
         // With a slash, it would name a built-in policy.
         let policies = policies
             .split(',')
-            .filter(|policy| !policy.contains('/'))
+            .filter(|policy| !policy.is_empty() && !policy.contains('/'))
             .map(|policy| format!("{MANAGED_POLICY}{}", policy.trim()));
         match self.identity.links_with_policies(account, groups.chain(policies).collect()).await? {
             links if links.is_empty() => Err(Refused::NotAdmitted("the claims name no IAM group or policy".into())),

@@ -110,6 +110,7 @@ impl Call {
         let mut terms = self.terms(services, *ROLE_SECONDS.end()).await?;
         let usual = if sign_on.has_account() { CLAIMS_ROLE } else { OWN_ROLE };
         let asked = self.required("RoleArn").unwrap_or(usual);
+        let asked = if sign_on.is_claims_role(asked) { CLAIMS_ROLE } else { asked };
         let bearer = sign_on.web_identity(self.required("WebIdentityToken")?).await?;
         let (parent, (arn, id)) = if asked == OWN_ROLE {
             let user = sign_on.user_of(&bearer).await?;
