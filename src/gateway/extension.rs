@@ -1,14 +1,16 @@
 //! Extension: what a layer at the edge adds to a node, such as the endpoints of another store.
 
 use std::sync::Arc;
+use std::path::Path;
 
 use futures::future::BoxFuture;
 use http::Request;
 use onggi_admin::router::System;
+use onggi_base::config::setting::HostPort;
 use onggi_base::observability::metrics::Metrics;
 use onggi_s3::reply::Reply;
 use onggi_s3::{RequestInfo, S3Api};
-use onggi_services::Services;
+use onggi_services::{Secret, Services};
 
 use crate::unread_body::RequestBody;
 
@@ -28,7 +30,20 @@ pub struct Lasting<'a> {
     pub info: &'a RequestInfo,
 }
 
+/// Takes the place of `cluster.join` and its token.
+pub struct Invitation {
+    pub member: HostPort,
+    pub token: Secret,
+}
+
 pub trait Extension: Send + Sync + 'static {
+    /// For a process whose disks are all new, if the extension knows other hosts: the search for their cluster, during
+    /// which `health` answers. Without an invitation, `data_dir` founds a cluster.
+    fn find_cluster<'a>(&'a self, data_dir: &'a Path) -> Option<BoxFuture<'a, anyhow::Result<Option<Invitation>>>>;
+
+    /// Returns what runs once requests are accepted.
+    fn watch<'a>(&'a self, system: &'a dyn System) -> Option<BoxFuture<'a, ()>>;
+
     /// Runs at each start before requests are accepted, and again if the cluster did not answer. It may create root.
     fn prepare<'a>(&'a self, services: &'a Services, cluster_name: &'a str) -> BoxFuture<'a, anyhow::Result<()>>;
 

@@ -1,11 +1,13 @@
 //! The paths below `/minio/` on the S3 port: health, metrics and the admin API.
 //! Invariant: only health checks, and metrics that the operator made public, answer without credentials.
 
+use std::path::Path;
+
 use anyhow::Result;
 use futures::future::BoxFuture;
 use http::{HeaderValue, Request, StatusCode};
 use onggi_admin::router::System;
-use onggi_gateway::extension::{Extension, Inside, Lasting};
+use onggi_gateway::extension::{Extension, Inside, Invitation, Lasting};
 use onggi_gateway::front::OperationName;
 use onggi_gateway::unread_body::RequestBody;
 use onggi_s3::S3Api;
@@ -15,7 +17,7 @@ use onggi_services::Services;
 
 use crate::setup::Setup;
 use crate::survey::Surveys;
-use crate::{admin, metrics, watch};
+use crate::{admin, hosts, metrics, watch};
 
 const METRICS: [&str; 3] = ["/minio/v2/metrics/", "/minio/metrics/v3", "/minio/prometheus/metrics"];
 
@@ -34,6 +36,14 @@ impl Endpoints {
 }
 
 impl Extension for Endpoints {
+    fn find_cluster<'a>(&'a self, data_dir: &'a Path) -> Option<BoxFuture<'a, Result<Option<Invitation>>>> {
+        Some(Box::pin(self.setup.hosts.as_ref()?.find_cluster(data_dir)))
+    }
+
+    fn watch<'a>(&'a self, system: &'a dyn System) -> Option<BoxFuture<'a, ()>> {
+        Some(Box::pin(self.setup.hosts.as_ref()?.watch(system)))
+    }
+
     fn prepare<'a>(&'a self, services: &'a Services, cluster_name: &'a str) -> BoxFuture<'a, Result<()>> {
         Box::pin(self.setup.apply(services, cluster_name))
     }
@@ -43,7 +53,10 @@ impl Extension for Endpoints {
     }
 
     fn health(&self, request: &Request<RequestBody>, system: &dyn System) -> Option<Reply> {
-        let is_ready = || system.problems().is_empty();
+        if request.uri().path() == hosts::PATH {
+            return Some(named("hosts", self.setup.hosts.as_ref()?.answer_if_new(request.headers())?));
+        }
+        let is_ready = || self.setup.is_formed() && system.problems().is_empty();
         let is_healthy = match request.uri().path().strip_prefix("/minio/health/")? {
             "live" => true,
             "ready" | "cluster/read" => is_ready(),
@@ -73,12 +86,19 @@ impl Extension for Endpoints {
     }
 
     fn owns(&self, path: &str) -> bool {
-        path.starts_with(admin::PATH_PREFIX) || METRICS.iter().any(|beginning| path.starts_with(beginning))
+        is_of_minio(path) || !self.setup.is_formed() || (path == hosts::PATH && self.setup.hosts.is_some())
     }
 
     fn answer<'a>(&'a self, request: Request<RequestBody>, inside: Inside<'a>) -> BoxFuture<'a, Reply> {
         Box::pin(async move {
             let path = request.uri().path().to_owned();
+            if let Some(list) = self.setup.hosts.as_ref().filter(|_| !is_of_minio(&path)) {
+                let (head, _) = request.into_parts();
+                return match path == hosts::PATH {
+                    true => named("hosts", list.answer(&head.headers, &self.setup.root, inside).await),
+                    false => named("hosts", hosts::not_formed()),
+                };
+            }
             let (name, answered) = match path.starts_with(admin::PATH_PREFIX) {
                 true => ("admin", admin::answer(self, request, inside).await),
                 false => ("metrics", metrics::answer(self, &request.into_parts().0, inside).await),
@@ -86,6 +106,10 @@ impl Extension for Endpoints {
             named(name, answered.unwrap_or_else(|fault| fault.into_reply(&path)))
         })
     }
+}
+
+fn is_of_minio(path: &str) -> bool {
+    path.starts_with(admin::PATH_PREFIX) || METRICS.iter().any(|beginning| path.starts_with(beginning))
 }
 
 fn named(operation: &'static str, mut reply: Reply) -> Reply {

@@ -9,6 +9,7 @@
 mod admin;
 mod endpoints;
 mod fault;
+mod hosts;
 mod metrics;
 mod policy;
 mod sealed;

@@ -1,16 +1,19 @@
 //! What MinIO's environment declares, and each start applies: root's key, buckets, webhooks and the named key.
 //! Invariant: every step can be repeated, so the next start completes an interrupted one.
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use onggi_cluster::client::bucket_steps;
 use onggi_cluster::id::UserId;
+use onggi_cluster::metadata::account::iam::{IamKind, IamPolicy, MANAGED_POLICY};
 use onggi_cluster::metadata::bucket::BucketSetting;
 use onggi_cluster::metadata::outcome::Refusal;
-use onggi_services::accounts::identity::ROOT_KEY;
+use onggi_services::accounts::identity::{NewIamUser, ROOT_KEY};
 use onggi_services::{BucketName, Error, KeyPair, Principal, Secret, Services};
 use serde_json::json;
 
 use crate::admin::existing;
+use crate::hosts::Hosts;
+use crate::policy;
 
 /// MinIO's default for both the user and the password.
 pub const DEFAULT_CREDENTIAL: &str = "minioadmin";
@@ -23,6 +26,9 @@ pub struct Setup {
     pub has_public_metrics: bool,
     /// Other machines can connect without TLS.
     pub is_plain: bool,
+    pub hosts: Option<Hosts>,
+    /// Tokens of an identity provider may name policies.
+    pub has_provider: bool,
 }
 
 pub struct Webhook {
@@ -67,7 +73,10 @@ impl NewBucket {
         if existing(services.buckets.owner(&self.name).await)?.is_some() {
             return Ok(());
         }
-        services.buckets.create(root, &self.name, bucket_steps::NewBucket::default()).await?;
+        if let Err(error) = services.buckets.create(root, &self.name, bucket_steps::NewBucket::default()).await {
+            // Another host of the list may have been faster.
+            existing(services.buckets.owner(&self.name).await)?.ok_or(error)?;
+        }
         if !self.public.is_empty() {
             let resources = [format!("arn:aws:s3:::{}", self.name), format!("arn:aws:s3:::{}/*", self.name)];
             let statement =
@@ -79,10 +88,49 @@ impl NewBucket {
     }
 }
 
+async fn store_built_in_policies(services: &Services) -> Result<()> {
+    for name in policy::BUILT_IN {
+        let document = policy::stored(&policy::built_in(name).unwrap_or_default());
+        let first = IamPolicy { name: "v1".to_owned(), document: document.map_err(|fault| anyhow!("{fault:?}"))? };
+        let new = NewIamUser {
+            name: format!("{MANAGED_POLICY}{name}"),
+            path: "/".to_owned(),
+            tags: Vec::new(),
+            description: String::new(),
+            kind: IamKind::ManagedPolicy { version: first.name.clone() },
+            policies: vec![first],
+        };
+        match services.identity.create_iam_user(UserId::ROOT, new).await {
+            Ok(_) | Err(Error::Refused(Refusal::IamUserExists)) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
+}
+
 impl Setup {
+    pub fn is_formed(&self) -> bool {
+        self.hosts.as_ref().is_none_or(Hosts::is_formed)
+    }
+
     pub async fn apply(&self, services: &Services, cluster_name: &str) -> Result<()> {
         services.identity.initialize(cluster_name, &self.root).await.context("create user root")?;
-        self.set_root_key(services).await.context("apply MINIO_ROOT_USER and MINIO_ROOT_PASSWORD")?;
+        if !self.hosts.as_ref().is_some_and(Hosts::has_same_root) {
+            self.set_root_key(services).await.context("apply MINIO_ROOT_USER and MINIO_ROOT_PASSWORD")?;
+        } else if !services
+            .identity
+            .credentials(&self.root.access_key)
+            .await
+            .is_ok_and(|known| known.secret == self.root.secret)
+        {
+            tracing::warn!(
+                "MINIO_ROOT_PASSWORD is not applied: it is that of this host's last start, and another may be newer"
+            );
+        }
+        self.hosts.iter().try_for_each(Hosts::note_start)?;
+        if self.has_provider {
+            store_built_in_policies(services).await.context("store the built-in policies")?;
+        }
         let root = Principal::new(services.identity.user(UserId::ROOT).await?, String::new());
         for bucket in &self.buckets {
             bucket.create(services, &root).await.with_context(|| format!("create bucket {}", bucket.name))?;
@@ -109,13 +157,14 @@ impl Setup {
                 Ok(known) if known.secret == *secret => {
                     return Ok(services.accounts.set_first_password(UserId::ROOT, secret.clone()).await?);
                 }
-                Ok(_) | Err(Error::Disabled) => {}
+                Ok(_) | Err(Error::Disabled | Error::Refused(Refusal::NoSuchAccessKey)) => {}
                 Err(error) => return Err(error).context("is MINIO_KMS_SECRET_KEY that of the first start?"),
             }
         }
         for entry in identity.access_keys(UserId::ROOT).await? {
             if (entry.rights.is_none() && entry.key.description == ROOT_KEY) || entry.key.access_key == *access_key {
-                identity.delete_access_key(&entry.key.access_key, None).await?;
+                // Other hosts of the list may be doing the same.
+                existing(identity.delete_access_key(&entry.key.access_key, None).await)?;
             }
         }
         services.accounts.set_password(UserId::ROOT, "root", secret.clone()).await?;

@@ -4,6 +4,8 @@
 
 mod ellipses;
 mod environment;
+mod outside;
+mod volumes;
 
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs};
@@ -15,13 +17,17 @@ use onggi_base::config::{Config, Inputs};
 use onggi_services::Secret;
 
 use crate::Endpoints;
+use crate::hosts::Hosts;
 use crate::setup::{NewBucket, Setup};
 use crate::start::environment::Environment;
+use crate::start::volumes::{Several, Volumes};
 
 /// Onggi's files lie in this folder of each directory. No bucket can have its name.
 const OWN_FOLDER: &str = ".onggi";
 const S3_PORT: u16 = 9000;
 const CONSOLE_PORT: u16 = 9001;
+/// Hosts of a list reach each other at the S3 port plus this, so that the port is the same after each start.
+const PEER_PORT_OFFSET: u16 = 10_000;
 const ANY_LOCAL_PORT: &str = "127.0.0.1:0";
 
 #[derive(Debug, Parser)]
@@ -29,7 +35,7 @@ const ANY_LOCAL_PORT: &str = "127.0.0.1:0";
 struct Arguments {
     #[arg(value_parser = ["server"])]
     command: String,
-    /// Data directories, like /data or /disk{1...4} [default: MINIO_VOLUMES]
+    /// Data directories, like /data, /disk{1...4} or http://host{1...4}/data [default: MINIO_VOLUMES]
     #[arg(value_name = "DIR")]
     directories: Vec<String>,
     /// Address of the S3 API [default: :9000]
@@ -67,6 +73,7 @@ struct Settings(Vec<(String, String, String)>);
 
 impl Settings {
     fn set(&mut self, origin: &str, path: &str, value: impl ToString) {
+        self.0.retain(|(_, earlier, _)| earlier != path);
         self.0.push((origin.to_owned(), path.to_owned(), value.to_string()));
     }
 
@@ -104,19 +111,38 @@ impl Start {
     fn new(arguments: Arguments, variables: Vec<(String, String)>) -> Result<Self> {
         let (mut environment, mut settings) = (Environment::new(&variables)?, Settings::default());
         let volumes = environment.take("MINIO_VOLUMES").unwrap_or_default();
-        let directories = match arguments.directories.is_empty() {
-            true => directories(volumes.split_whitespace())?,
-            false => directories(arguments.directories.iter().map(String::as_str))?,
+        let patterns: Vec<&str> = match arguments.directories.is_empty() {
+            true => volumes.split_whitespace().collect(),
+            false => arguments.directories.iter().map(String::as_str).collect(),
         };
+        let s3 = arguments.address.clone().or(environment.take("MINIO_ADDRESS")).unwrap_or(format!(":{S3_PORT}"));
+        let s3 = address(&s3).context("--address")?;
+        let Volumes { directories, several } = Volumes::parse(&patterns, s3)?;
         let data_dirs: Vec<String> = directories.iter().map(|directory| data_dir(directory)).collect::<Result<_>>()?;
         settings.set("the arguments", "data_dir", &data_dirs[0]);
         settings.set("the arguments", "storage.more_data_dirs", data_dirs[1..].join(","));
         if arguments.json {
             settings.set("--json", "observability.log_format", "json");
         }
-        let is_plain = listen(&arguments, &mut environment, &mut settings)?;
-        let mut setup = environment.translate(data_dirs.len(), &mut settings)?;
+        let home = arguments.config_dir.clone().or_else(|| Some(Path::new(&environment.home()?).join(".minio")));
+        let certs = arguments.certs_dir.clone().or(home.map(|home| home.join("certs"))).unwrap_or_default();
+        let is_plain = listen(&arguments, s3, &certs, &mut environment, &mut settings)?;
         let mut ignored = Vec::new();
+        let authority = outside::authorities(&certs, &mut settings, &mut ignored)?;
+        let mut setup = match several {
+            None => environment.translate(data_dirs.len(), &mut settings)?,
+            Some(several) => {
+                let hosts_may_fail = among_hosts(&several, s3, &variables, &mut environment, &mut settings)?;
+                // No disks, because the parity was translated for hosts.
+                let setup = environment.translate(0, &mut settings)?;
+                let data_dirs = data_dirs.iter().map(PathBuf::from).collect();
+                let hosts = Hosts::new(several.list, hosts_may_fail, data_dirs, authority, &setup.root)?;
+                Setup { hosts: Some(hosts), ..setup }
+            }
+        };
+        setup.has_provider = outside::openid(&mut environment, &mut settings, &mut ignored)?;
+        outside::web_origin(&mut environment, &mut settings, &mut ignored);
+        outside::audit(&mut environment, &mut settings, &mut ignored)?;
         setup.buckets.extend(folders(&directories[0], &mut ignored));
         let master_key = environment.master_key(&mut setup)?;
         if master_key.is_some() && Path::new(&data_dirs[0]).join("master-key").exists() {
@@ -132,20 +158,27 @@ impl Start {
     }
 }
 
-/// Returns at least one.
-fn directories<'a>(patterns: impl Iterator<Item = &'a str>) -> Result<Vec<PathBuf>> {
-    let mut directories = Vec::new();
-    for pattern in patterns {
-        ensure!(
-            !pattern.contains("://"),
-            "{pattern}: lists of hosts are not implemented. Start one node, and join the others to it \
-             (docs/operate/nodes.md)"
-        );
-        ensure!(!pattern.contains(','), "{pattern}: the name of a data directory cannot have a comma");
-        directories.extend(ellipses::expand(pattern)?.into_iter().map(PathBuf::from));
-    }
-    ensure!(!directories.is_empty(), "name a data directory, as in `minio server /data`, or set MINIO_VOLUMES");
-    Ok(directories)
+/// Sets the address for the other hosts. Returns how many hosts may fail at once.
+fn among_hosts(
+    several: &Several,
+    s3: SocketAddr,
+    variables: &[(String, String)],
+    environment: &mut Environment,
+    settings: &mut Settings,
+) -> Result<u64> {
+    let own = |variable: &str| variables.iter().find(|(name, _)| name == variable).map(|(_, value)| value.as_str());
+    let scheme = if settings.0.iter().any(|(_, path, _)| path == "s3.tls") { "https://" } else { "http://" };
+    ensure!(
+        several.list.origins.iter().all(|origin| origin.starts_with(scheme)),
+        "all hosts must begin with {scheme} here: they have https:// if --certs-dir has a certificate, else http://"
+    );
+    let usual = s3.port().checked_add(PEER_PORT_OFFSET).unwrap_or_else(|| s3.port() - PEER_PORT_OFFSET);
+    let chosen = own("ONGGI_CLUSTER_PEER_LISTEN").and_then(|address| address.parse::<SocketAddr>().ok());
+    let port = chosen.map_or(usual, |address| address.port());
+    settings.set("the list of hosts", "cluster.peer_listen", SocketAddr::new(s3.ip(), port));
+    settings.set("the list of hosts", "cluster.peer_advertise", format!("{}:{port}", several.own_name));
+    let promised = environment.hosts_may_fail(several.list.origins.len(), several.disks_max, settings)?;
+    Ok(if own("ONGGI_STORAGE_FAILURES_TO_TOLERATE") == Some("1") { 1 } else { promised })
 }
 
 fn data_dir(directory: &Path) -> Result<String> {
@@ -176,9 +209,13 @@ fn folders(directory: &Path, ignored: &mut Vec<String>) -> Vec<NewBucket> {
 }
 
 /// Sets the addresses and the certificate. Returns whether other machines can connect without TLS.
-fn listen(arguments: &Arguments, environment: &mut Environment, settings: &mut Settings) -> Result<bool> {
-    let s3 = arguments.address.clone().or(environment.take("MINIO_ADDRESS")).unwrap_or(format!(":{S3_PORT}"));
-    let s3 = address(&s3).context("--address")?;
+fn listen(
+    arguments: &Arguments,
+    s3: SocketAddr,
+    certs: &Path,
+    environment: &mut Environment,
+    settings: &mut Settings,
+) -> Result<bool> {
     let console = match arguments.console_address.clone().or(environment.take("MINIO_CONSOLE_ADDRESS")) {
         Some(console) => address(&console).context("--console-address")?,
         None if s3.port() == S3_PORT && TcpListener::bind((s3.ip(), CONSOLE_PORT)).is_ok() => {
@@ -194,8 +231,6 @@ fn listen(arguments: &Arguments, environment: &mut Environment, settings: &mut S
     // MinIO has no third port, so another program may have any.
     settings.set("the arguments", "cluster.peer_listen", ANY_LOCAL_PORT);
 
-    let home = arguments.config_dir.clone().or_else(|| Some(Path::new(&environment.home()?).join(".minio")));
-    let certs = arguments.certs_dir.clone().or(home.map(|home| home.join("certs"))).unwrap_or_default();
     let (certificate, private_key) = (certs.join("public.crt"), certs.join("private.key"));
     // One of the two, or one that cannot be looked at, is a mistake that must not end in plain HTTP.
     let is_asked_for = arguments.certs_dir.is_some();

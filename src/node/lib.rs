@@ -132,6 +132,13 @@ impl Started {
         });
         let witnessed = host.clone();
         web.spawn("witness", |stop| witnessed.keep_witness(stop));
+        let extended = system.clone();
+        web.spawn("extension", |stop| async move {
+            if let Some(watch) = extended.extension().and_then(|extension| extension.watch(&*extended)) {
+                stop.run_until_cancelled(watch).await;
+            }
+            stop.cancelled().await;
+        });
         let finishing = host.clone();
         web.spawn("takeover", |stop| async move {
             finishing.finish_takeover(stop.clone()).await;
@@ -283,25 +290,38 @@ impl Node {
         s3: Listener,
         shares: Arc<Shares>,
     ) -> Result<Started> {
-        let (config, bound, system) = (parts.config.clone(), parts.bound, parts.system.clone());
+        let (mut config, bound, system) = (parts.config.clone(), parts.bound, parts.system.clone());
+        let (roster, metrics, this_host) = (parts.roster.clone(), parts.metrics.clone(), parts.this_host.clone());
+        let s3_port = S3Port { roster, system: system.clone(), metrics: metrics.clone() };
+        let observers = Arc::new(Observers { metrics, recent: system.recent() });
+        let admission = Admission::new(&config.gateway, s3.connections_max(), shares);
+        let front = Front::new(s3_port, &config.gateway, admission, observers, this_host);
+        let (mut s3_part, mut idle_s3) = (Part::new(), Some((s3, front)));
+        let mut listen = |part: &mut Part| {
+            if let Some((s3, front)) = idle_s3.take() {
+                part.spawn("s3 listener", |stop| s3.run(front, stop));
+            }
+        };
         if let (true, Some(first)) = (directories.members.is_empty(), directories.new.first()) {
             system.enter(Phase::Joining);
+            let mut join_token = join_token;
+            if let Some(search) = system.extension().and_then(|extension| extension.find_cluster(first)) {
+                listen(&mut s3_part);
+                if let Some(invitation) = search.await? {
+                    config.cluster.join = vec![invitation.member];
+                    join_token = Some(invitation.token);
+                }
+            }
             member::join_if_asked(&config, first, bound, join_token.as_ref()).await?;
         } else if let (Some(first), Some(token)) = (directories.members.first(), &join_token) {
             member::check_invited_by_own_cluster(&config, first, token)?;
         }
         system.enter(Phase::Opening);
-        let (roster, metrics, this_host) = (parts.roster.clone(), parts.metrics.clone(), parts.this_host.clone());
         let (host, arriving) = Host::open(parts, directories).await?;
         system.enter(Phase::TakingPlace);
-        let mut s3_part = Part::new();
         // Already now, because the other disks may need a damaged one for their majority.
         s3_part.spawn("healer", |stop| healer::run(host.clone(), stop));
-        let s3_port = S3Port { roster, system: system.clone(), metrics: metrics.clone() };
-        let observers = Arc::new(Observers { metrics, recent: system.recent() });
-        let admission = Admission::new(&config.gateway, s3.connections_max(), shares);
-        let front = Front::new(s3_port, &config.gateway, admission, observers, this_host);
-        s3_part.spawn("s3 listener", |stop| s3.run(front, stop));
+        listen(&mut s3_part);
         match Self::take_requests(&config, &host, arriving, &system).await {
             Ok(root_key) => {
                 let welcome = welcome(&config, &host.home()?, bound, root_key);

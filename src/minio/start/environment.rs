@@ -18,8 +18,13 @@ use crate::admin::key_pair;
 use crate::setup::{DEFAULT_CREDENTIAL, NewBucket, Setup, Webhook};
 use crate::start::Settings;
 
+const PARITY: &str = "MINIO_STORAGE_CLASS_STANDARD";
+
 /// Beginnings of variables that change nothing that Onggi does.
-const HARMLESS: [&str; 6] = [
+const HARMLESS: [&str; 9] = [
+    "MINIO_AUDIT_WEBHOOK_BATCH_",
+    "MINIO_AUDIT_WEBHOOK_COMMENT",
+    "MINIO_AUDIT_WEBHOOK_QUEUE_",
     "MINIO_UPDATE",
     "MINIO_CI_CD",
     "MINIO_OPTS",
@@ -29,9 +34,11 @@ const HARMLESS: [&str; 6] = [
 ];
 
 /// Beginnings of variables that protect something, and what to do instead.
-const PROTECTING: [(&str, &str); 7] = [
+const PROTECTING: [(&str, &str); 9] = [
     ("MINIO_KMS_", "set MINIO_KMS_SECRET_KEY, or use Vault (docs/s3/encryption.md)"),
-    ("MINIO_AUDIT_", "set ONGGI_AUDIT_WEBHOOK or ONGGI_AUDIT_FILE"),
+    ("MINIO_AUDIT_KAFKA_", "use an audit webhook, or set ONGGI_AUDIT_FILE"),
+    ("MINIO_AUDIT_LOGGER_", "set MINIO_AUDIT_WEBHOOK_ENABLE and MINIO_AUDIT_WEBHOOK_ENDPOINT"),
+    ("MINIO_AUDIT_WEBHOOK_CLIENT_", "give the webhook a token"),
     ("MINIO_POLICY_PLUGIN_", "write its decisions as policies"),
     ("MINIO_POLICY_OPA_", "write its decisions as policies"),
     ("MINIO_NOTIFY_WEBHOOK_CLIENT_", "give the webhook a token"),
@@ -63,6 +70,11 @@ impl Environment {
 
     pub fn take(&mut self, name: &str) -> Option<String> {
         self.variables.remove(name).filter(|value| !value.is_empty())
+    }
+
+    /// Returns what follows `beginning` in the names of variables, such as the name of a target.
+    pub fn endings(&self, beginning: &str) -> Vec<String> {
+        self.variables.keys().filter_map(|name| Some(name.strip_prefix(beginning)?.to_owned())).collect()
     }
 
     pub fn switch(&mut self, name: &str) -> Result<Option<bool>> {
@@ -129,6 +141,8 @@ impl Environment {
             named_key: None,
             has_public_metrics,
             is_plain: false,
+            hosts: None,
+            has_provider: false,
         })
     }
 
@@ -143,26 +157,38 @@ impl Environment {
         key_pair(user, password).map_err(|part| anyhow!(part.problem("MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD")))
     }
 
+    fn given_parity(&mut self) -> Result<Option<usize>> {
+        let parse = |class: String| class.strip_prefix("EC:").and_then(|parity| parity.parse::<usize>().ok());
+        self.take(PARITY).map(|class| parse(class).with_context(|| format!("{PARITY} must be EC:N"))).transpose()
+    }
+
+    /// Returns Onggi's default for so many hosts, or more if the parity covers more hosts with `disks` each.
+    pub fn hosts_may_fail(&mut self, hosts: usize, disks: usize, settings: &mut Settings) -> Result<u64> {
+        match (self.given_parity()?.unwrap_or(0) / disks).min((hosts - 1) / 2) {
+            0 | 1 => Ok(if hosts >= 6 { 2 } else { 1 }),
+            2 => {
+                settings.set(PARITY, "storage.failures_to_tolerate", 2);
+                Ok(2)
+            }
+            _ => bail!("{PARITY}: Onggi survives the loss of two hosts at once, not more. Remove it to accept that"),
+        }
+    }
+
     /// By default, MinIO survives the loss of two disks from four on.
     fn parity(&mut self, disks: usize, settings: &mut Settings) -> Result<()> {
-        const VARIABLE: &str = "MINIO_STORAGE_CLASS_STANDARD";
-        let parse = |class: String| class.strip_prefix("EC:").and_then(|parity| parity.parse::<usize>().ok());
-        let parity = self.take(VARIABLE).map(|class| parse(class).with_context(|| format!("{VARIABLE} must be EC:N")));
-        match parity.transpose()?.unwrap_or(if disks >= 4 { 2 } else { 0 }) {
+        match self.given_parity()?.unwrap_or(if disks >= 4 { 2 } else { 0 }) {
             0 => {}
-            parity if 2 * parity > disks => bail!("{VARIABLE}: a parity of {parity} needs {} disks", 2 * parity),
-            parity @ (1 | 2) => settings.set(VARIABLE, "storage.failures_to_tolerate", parity),
-            _ => bail!("{VARIABLE}: Onggi survives the loss of two disks at once, not more. Set EC:2 to accept that"),
+            parity if 2 * parity > disks => bail!("{PARITY}: a parity of {parity} needs {} disks", 2 * parity),
+            parity @ (1 | 2) => settings.set(PARITY, "storage.failures_to_tolerate", parity),
+            _ => bail!("{PARITY}: Onggi survives the loss of two disks at once, not more. Set EC:2 to accept that"),
         }
         Ok(())
     }
 
     fn webhooks(&mut self, settings: &mut Settings) -> Result<Vec<Webhook>> {
         const ENABLE: &str = "MINIO_NOTIFY_WEBHOOK_ENABLE";
-        let endings: Vec<String> =
-            self.variables.keys().filter_map(|name| Some(name.strip_prefix(ENABLE)?.to_owned())).collect();
         let mut webhooks = Vec::new();
-        for ending in endings {
+        for ending in self.endings(ENABLE) {
             let is_enabled = self.switch(&format!("{ENABLE}{ending}"))? == Some(true);
             let endpoint = format!("MINIO_NOTIFY_WEBHOOK_ENDPOINT{ending}");
             let (url, token) = (self.take(&endpoint), self.take(&format!("MINIO_NOTIFY_WEBHOOK_AUTH_TOKEN{ending}")));

@@ -69,6 +69,54 @@ fn what_would_have_protected_something_stops_the_start() {
 }
 
 #[test]
+fn a_host_finds_itself_in_the_list() {
+    let pools = "http://127.0.0.1:900{1...4}/d{1...2} http://127.0.0.{2...3}:9002/e";
+    let settings = check(&format!("minio server {pools} --address 127.0.0.1:9002"), &[]);
+    for line in ["data_dir = /d1/.onggi", "more_data_dirs = /d2/.onggi", "peer_advertise = 127.0.0.1:19002"] {
+        assert!(settings.contains(&format!("{line}\n")), "{settings}");
+    }
+    for (list, refusal) in [
+        ("http://127.0.0.1:900{1...2}/d", "of two hosts"),
+        ("http://127.0.0.1:900{3...6}/d", "no host of the list"),
+        ("https://127.0.0.1:900{1...4}/d", "must begin with http://"),
+        ("http://127.0.0.1:900{1...4}/d /e", "or none"),
+        ("http://127.0.0.1:900{1...4}", "like http://"),
+    ] {
+        assert!(check(&format!("minio server {list} --address 127.0.0.1:9002"), &[]).contains(refusal), "{list}");
+    }
+}
+
+#[test]
+fn secrets_of_other_services_stay_in_memory() {
+    let certs = tempfile::tempdir().unwrap();
+    std::fs::create_dir(certs.path().join("CAs")).unwrap();
+    let pem = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----";
+    for name in ["CAs/a.crt", "CAs/b.crt"] {
+        std::fs::write(certs.path().join(name), pem).unwrap();
+    }
+    let variables = [
+        ("MINIO_IDENTITY_OPENID_CONFIG_URL_A", "https://id.example/application/o/s3/.well-known/openid-configuration"),
+        ("MINIO_IDENTITY_OPENID_CLIENT_ID_A", "minio"),
+        ("MINIO_IDENTITY_OPENID_CLIENT_SECRET_A", "of the client"),
+        ("MINIO_BROWSER_REDIRECT_URL", "https://page.example:443/"),
+        ("MINIO_AUDIT_WEBHOOK_ENABLE", "on"),
+        ("MINIO_AUDIT_WEBHOOK_ENDPOINT", "https://audit.example"),
+        ("MINIO_AUDIT_WEBHOOK_AUTH_TOKEN", "of the webhook"),
+    ];
+    let started = start(&format!("{LOCAL} --certs-dir {}", certs.path().display()), &variables).unwrap().unwrap();
+    let Config { oidc, audit, .. } = Config::load(&started.inputs).unwrap();
+    let read = |path: Option<std::path::PathBuf>| {
+        std::fs::read_to_string(path.filter(|path| path.starts_with("/proc/self/fd")).unwrap()).unwrap()
+    };
+    assert_eq!(read(oidc.client_secret_file), "of the client");
+    assert_eq!(read(audit.token_file), "of the webhook");
+    assert_eq!(read(audit.ca).matches("AAAA").count(), 2);
+    assert_eq!(oidc.issuer.unwrap().0, "https://id.example/application/o/s3/");
+    assert_eq!(oidc.web_origin.unwrap().0, "https://page.example");
+    assert!(audit.reads && started.ignored.len() == 2, "{:?}", started.ignored);
+}
+
+#[test]
 fn half_a_certificate_does_not_end_in_plain_http() {
     let certs = tempfile::tempdir().unwrap();
     std::fs::write(certs.path().join("public.crt"), "").unwrap();

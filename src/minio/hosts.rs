@@ -1,0 +1,238 @@
+//! Makes one cluster of a list of hosts (docs/internals/nodes.md#lists-of-hosts).
+//! Owns: who founds it, who gets a join token, when it is formed, and which start sets root's key.
+//! Invariant: a cluster is founded only by the first host, and only while every other host says that it has none.
+
+mod channel;
+
+use std::collections::VecDeque;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use futures::future::join_all;
+use http::{HeaderMap, StatusCode};
+use onggi_admin::router::System;
+use onggi_base::config::setting::HostPort;
+use onggi_base::outside::JsonClient;
+use onggi_base::private_file;
+use onggi_cluster::membership::JoinToken;
+use onggi_gateway::extension::{Inside, Invitation};
+use onggi_s3::reply::{self, Reply};
+use onggi_services::{KeyPair, Secret};
+use tokio::sync::Mutex;
+use tokio::time::sleep;
+
+use crate::admin::existing;
+use crate::hosts::channel::{Answer, Channel, Question};
+
+pub const PATH: &str = "/minio/onggi/v1/hosts";
+
+const PAUSE: Duration = Duration::from_millis(250);
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
+const TOKEN_LIFETIME: Duration = Duration::from_secs(10 * 60);
+const ANSWERED_MAX: usize = 4096;
+
+// Files in the data directories.
+/// The token of a join that is under way, because only the same token completes an interrupted one.
+const TOKEN_FILE: &str = "minio-join-token";
+/// The cluster has once been as safe as the list promises.
+const FORMED_FILE: &str = "minio-formed";
+/// The fingerprint of the root credentials with which this host was last started.
+const ROOT_FILE: &str = "minio-root";
+
+#[derive(Debug, PartialEq)]
+pub struct List {
+    /// Like `http://minio1:9000`, each once, in the order of the arguments.
+    pub origins: Vec<String>,
+    /// Which of them is this process.
+    pub own: usize,
+}
+
+pub struct Hosts {
+    list: List,
+    hosts_may_fail: u64,
+    data_dirs: Vec<PathBuf>,
+    authority: Option<PathBuf>,
+    channel: Channel,
+    /// This host has no cluster, and has neither begun to found one nor to join one.
+    is_new: AtomicBool,
+    is_formed: AtomicBool,
+    /// The questions that got a token, so that a recorded question cannot fill the list of tokens.
+    answered: Mutex<VecDeque<String>>,
+}
+
+impl Hosts {
+    /// `hosts_may_fail` is what the list promises. `authority` is trusted for HTTPS.
+    pub fn new(
+        list: List,
+        hosts_may_fail: u64,
+        data_dirs: Vec<PathBuf>,
+        authority: Option<PathBuf>,
+        root: &KeyPair,
+    ) -> Result<Self> {
+        let is_formed = AtomicBool::new(data_dirs.iter().any(|data_dir| data_dir.join(FORMED_FILE).exists()));
+        let (channel, is_new, answered) = (Channel::new(root)?, AtomicBool::new(false), Mutex::default());
+        Ok(Self { list, hosts_may_fail, data_dirs, authority, channel, is_new, is_formed, answered })
+    }
+
+    fn own(&self) -> &str {
+        &self.list.origins[self.list.own]
+    }
+
+    /// Waits until a member invites this host, or until this host may found the cluster.
+    pub async fn find_cluster(&self, data_dir: &Path) -> Result<Option<Invitation>> {
+        let (client, file) = (JsonClient::new(self.authority.as_deref())?, data_dir.join(TOKEN_FILE));
+        let earlier = private_file::read(&file).with_context(|| format!("read {}", file.display()))?;
+        let earlier_id = earlier.as_deref().and_then(|text| Some(JoinToken::parse(text).ok()?.token.to_string()));
+        let others: Vec<&String> = self.list.origins.iter().filter(|origin| *origin != self.own()).collect();
+        let (mut logged, mut were_all_new) = (Instant::now(), false);
+        self.is_new.store(true, Ordering::SeqCst);
+        loop {
+            let asked = others.iter().map(|other| self.channel.ask(&client, other, Question::State));
+            let answers = join_all(asked.collect::<Vec<_>>()).await;
+            let mut obstacles = Vec::new();
+            for (other, answer) in others.iter().zip(answers) {
+                let answer = match answer {
+                    Ok(Answer::Member) => {
+                        self.channel.ask(&client, other, Question::Invite { earlier: earlier_id.clone() }).await
+                    }
+                    answer => answer,
+                };
+                match answer {
+                    Ok(Answer::Invited { peer, token, is_formed }) => {
+                        self.is_new.store(false, Ordering::SeqCst);
+                        self.is_formed.store(is_formed, Ordering::SeqCst);
+                        let token = token.or(earlier).context("a member sent no join token")?;
+                        let kept =
+                            std::fs::create_dir_all(data_dir).and_then(|()| private_file::replace(&file, &token));
+                        kept.with_context(|| format!("write {}", file.display()))?;
+                        return Ok(Some(Invitation { member: HostPort(peer), token: Secret::new(token) }));
+                    }
+                    Ok(Answer::New { first }) if first == self.list.origins[0] => {}
+                    Ok(_) => obstacles.push(format!("{other} has another list of hosts")),
+                    Err(why) => obstacles.push(why),
+                }
+            }
+            // The answers of one round are not simultaneous: a host may have joined one that was emptied since.
+            if self.list.own == 0 && obstacles.is_empty() && were_all_new {
+                self.is_new.store(false, Ordering::SeqCst);
+                self.is_formed.store(false, Ordering::SeqCst);
+                tracing::info!("no host of the list has a cluster: this one creates it");
+                return Ok(None);
+            }
+            were_all_new = obstacles.is_empty();
+            if logged.elapsed() >= LOG_INTERVAL {
+                logged = Instant::now();
+                tracing::warn!(why = obstacles.join("; "), "waiting for a member, or for all hosts of a new cluster");
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Returns `None` unless this host is looking for its cluster.
+    pub fn answer_if_new(&self, headers: &HeaderMap) -> Option<Reply> {
+        self.is_new.load(Ordering::SeqCst).then(|| match self.channel.open(self.own(), headers) {
+            Some((id, _)) => self.channel.reply(&id, &Answer::New { first: self.list.origins[0].clone() }),
+            None => reply::empty(StatusCode::FORBIDDEN),
+        })
+    }
+
+    pub async fn answer(&self, headers: &HeaderMap, root: &KeyPair, inside: Inside<'_>) -> Reply {
+        let Some((id, question)) = self.channel.open(self.own(), headers) else {
+            return reply::empty(StatusCode::FORBIDDEN);
+        };
+        let answer = match question {
+            Question::State => Ok(Some(Answer::Member)),
+            Question::Invite { earlier } => self.invite(&id, earlier, root, inside).await,
+        };
+        match answer {
+            Ok(Some(answer)) => self.channel.reply(&id, &answer),
+            Ok(None) => reply::empty(StatusCode::FORBIDDEN),
+            Err(error) => {
+                tracing::warn!(%error, "cannot invite a host of the list");
+                reply::empty(StatusCode::SERVICE_UNAVAILABLE)
+            }
+        }
+    }
+
+    async fn invite(
+        &self,
+        id: &str,
+        earlier: Option<String>,
+        root: &KeyPair,
+        inside: Inside<'_>,
+    ) -> onggi_services::Result<Option<Answer>> {
+        let (cluster, identity) = (&inside.services.cluster, &inside.services.identity);
+        // This host may still have a password that another host has replaced.
+        let known = existing(identity.credentials(&root.access_key).await)?;
+        if known.is_none_or(|known| known.secret != root.secret) || !self.is_first_time(id).await {
+            return Ok(None);
+        }
+        let peer = cluster.node(inside.system.node()).await?.peer_address;
+        let tokens = cluster.join_tokens().await?;
+        let was_admitted =
+            tokens.iter().any(|known| known.used_by.is_some() && Some(known.token.to_string()) == earlier);
+        let token = if was_admitted { None } else { Some(cluster.invite(TOKEN_LIFETIME, None).await?.token.to_text()) };
+        Ok(Some(Answer::Invited { peer, token, is_formed: self.is_formed() }))
+    }
+
+    async fn is_first_time(&self, id: &str) -> bool {
+        let mut answered = self.answered.lock().await;
+        if answered.iter().any(|known| known == id) {
+            return false;
+        }
+        answered.truncate(ANSWERED_MAX);
+        answered.push_front(id.to_owned());
+        true
+    }
+
+    pub fn is_formed(&self) -> bool {
+        self.is_formed.load(Ordering::SeqCst)
+    }
+
+    /// Returns when the cluster is formed.
+    pub async fn watch(&self, system: &dyn System) {
+        while !self.is_formed() && system.status().safety.hosts_may_fail < self.hosts_may_fail {
+            sleep(PAUSE).await;
+        }
+        if let Err(error) = self.keep(FORMED_FILE, "") {
+            tracing::warn!(error = format!("{error:#}"), "the next start may wait for all hosts again");
+        }
+        self.is_formed.store(true, Ordering::SeqCst);
+    }
+
+    /// A host that restarts with the credentials that it had must not undo a change that another host has made.
+    pub fn has_same_root(&self) -> bool {
+        let is_same = |data_dir: &PathBuf| {
+            std::fs::read_to_string(data_dir.join(ROOT_FILE)).is_ok_and(|kept| kept == self.channel.fingerprint)
+        };
+        self.data_dirs.iter().any(is_same)
+    }
+
+    /// Call it when this host is a member, and its root credentials were applied.
+    pub fn note_start(&self) -> Result<()> {
+        for data_dir in &self.data_dirs {
+            // A used token admits no other disk.
+            let _ = private_file::remove(&data_dir.join(TOKEN_FILE));
+        }
+        self.keep(ROOT_FILE, &self.channel.fingerprint)
+    }
+
+    /// Writes a file to each disk. One is enough, because the others may have failed.
+    fn keep(&self, name: &str, text: &str) -> Result<()> {
+        let disks = self.data_dirs.iter().filter(|data_dir| data_dir.join("drive.json").exists());
+        let written =
+            disks.map(|data_dir| private_file::replace(&data_dir.join(name), text)).reduce(|one, other| one.or(other));
+        written.unwrap_or(Ok(())).with_context(|| format!("write {name}"))
+    }
+}
+
+/// The answer to S3 requests before the cluster is formed.
+pub fn not_formed() -> Reply {
+    let message = "The hosts are still forming the cluster, please try again.";
+    let mut reply =
+        reply::xml(format!("<Error><Code>XMinioServerNotInitialized</Code><Message>{message}</Message></Error>"));
+    *reply.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+    reply
+}

@@ -1,0 +1,128 @@
+//! Questions and answers between the hosts of a list, on the S3 port, which may speak plain HTTP.
+//! Format: a nonce and AES-256-GCM of JSON, in hex, with a key from the root credentials.
+//! Invariant: a question opens only at the host that it was meant for, and an answer only for its question.
+
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use http::{HeaderMap, Request, StatusCode};
+use onggi_base::outside::JsonClient;
+use onggi_s3::reply::{self, Reply};
+use onggi_services::KeyPair;
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::{hmac, pbkdf2};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tokio::time::timeout;
+
+use crate::admin::json_reply;
+use crate::hosts::PATH;
+
+/// Has the question, so that a host can answer before it reads bodies.
+const HEADER: &str = "x-onggi-question";
+const ROUNDS: NonZeroU32 = NonZeroU32::MIN.saturating_add(599_999);
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
+
+#[derive(Serialize, Deserialize)]
+pub enum Question {
+    State,
+    /// `earlier` is the id of the token of an interrupted join.
+    Invite {
+        earlier: Option<String>,
+    },
+}
+
+#[derive(Serialize, Deserialize)]
+pub enum Answer {
+    /// Has no cluster, and expects the host `first` to found one.
+    New {
+        first: String,
+    },
+    Member,
+    /// Has no token if the earlier one has admitted the host.
+    Invited {
+        peer: String,
+        token: Option<String>,
+        is_formed: bool,
+    },
+}
+
+pub struct Channel {
+    key: LessSafeKey,
+    /// Changes with the credentials, and does not reveal the key.
+    pub fingerprint: String,
+}
+
+impl Channel {
+    pub fn new(root: &KeyPair) -> Result<Self> {
+        let (salt, mut stretched) = (format!("onggi list of hosts v1 {}", root.access_key), [0; 32]);
+        let secret = root.secret.expose().as_bytes();
+        pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, ROUNDS, salt.as_bytes(), secret, &mut stretched);
+        let derive = |purpose: &str| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &stretched), purpose.as_bytes());
+        let key = UnboundKey::new(&AES_256_GCM, derive("key").as_ref()).ok().context("derive the key of the hosts")?;
+        Ok(Self { key: LessSafeKey::new(key), fingerprint: hex::encode(derive("fingerprint")) })
+    }
+
+    /// The error says why there is no answer, and names the host.
+    pub async fn ask(&self, client: &JsonClient, origin: &str, question: Question) -> Result<Answer, String> {
+        let id = hex::encode(rand::random::<[u8; 16]>());
+        let sealed = self.seal(&format!("to {origin}"), &(&id, question)).unwrap_or_default();
+        let call = client.call(Request::get(format!("{origin}{PATH}")).header(HEADER, sealed), String::new());
+        match timeout(ANSWER_TIME_MAX, call).await.map_err(|_| format!("{origin} does not answer"))?? {
+            (StatusCode::OK, body) => {
+                let answer = body.as_str().and_then(|sealed| self.unseal(&format!("answer {id}"), sealed));
+                answer.ok_or_else(|| format!("{origin} is not a host of this cluster"))
+            }
+            (StatusCode::FORBIDDEN, _) => Err(format!("{origin} has other root credentials, or another list of hosts")),
+            (status, _) => Err(format!("{origin} answers {status}")),
+        }
+    }
+
+    /// Returns the question of a request to the host `own`, and its id.
+    pub fn open(&self, own: &str, headers: &HeaderMap) -> Option<(String, Question)> {
+        self.unseal(&format!("to {own}"), headers.get(HEADER)?.to_str().ok()?)
+    }
+
+    pub fn reply(&self, id: &str, answer: &Answer) -> Reply {
+        match self.seal(&format!("answer {id}"), answer) {
+            Some(sealed) => json_reply(&json!(sealed)),
+            None => reply::empty(StatusCode::INTERNAL_SERVER_ERROR),
+        }
+    }
+
+    fn seal(&self, context: &str, message: &impl Serialize) -> Option<String> {
+        let (nonce, mut text) = (rand::random::<[u8; NONCE_LEN]>(), serde_json::to_vec(message).ok()?);
+        let unique = Nonce::assume_unique_for_key(nonce);
+        self.key.seal_in_place_append_tag(unique, Aad::from(context.as_bytes()), &mut text).ok()?;
+        Some(hex::encode([nonce.as_slice(), text.as_slice()].concat()))
+    }
+
+    fn unseal<T: DeserializeOwned>(&self, context: &str, sealed: &str) -> Option<T> {
+        let mut sealed = hex::decode(sealed).ok()?;
+        let (nonce, text) = sealed.split_first_chunk_mut::<NONCE_LEN>()?;
+        let nonce = Nonce::assume_unique_for_key(*nonce);
+        serde_json::from_slice(self.key.open_in_place(nonce, Aad::from(context.as_bytes()), text).ok()?).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use onggi_services::{KeyPair, Secret};
+
+    use super::Channel;
+
+    #[test]
+    fn a_message_opens_only_with_the_password_and_in_its_context() {
+        let channel = |secret: &str| Channel::new(&KeyPair { access_key: "root".into(), secret: Secret::new(secret) });
+        let (ours, theirs) = (channel("a-password").unwrap(), channel("another-one").unwrap());
+        let sealed = ours.seal("answer 1", &"a token").unwrap();
+        assert!(!sealed.contains(&hex::encode("a token")));
+        assert_eq!(ours.unseal::<String>("answer 1", &sealed).unwrap(), "a token");
+        assert_eq!(ours.unseal::<String>("answer 2", &sealed), None);
+        assert_eq!(theirs.unseal::<String>("answer 1", &sealed), None);
+        assert_eq!(ours.unseal::<String>("answer 1", "00"), None);
+        assert_ne!(ours.fingerprint, theirs.fingerprint);
+    }
+}

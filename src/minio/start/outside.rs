@@ -1,0 +1,150 @@
+//! Variables that name other services: the identity provider and the audit webhook, and the authorities to trust.
+//! Invariant: a token gives no more than it would in MinIO, and no secret is written to a disk.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::Write;
+use std::os::fd::IntoRawFd;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use onggi_base::config::setting::{SafeUrl, Setting};
+use onggi_base::text;
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
+use rustix::fs::{MemfdFlags, memfd_create};
+
+use crate::start::Settings;
+use crate::start::environment::Environment;
+
+const OPENID: &str = "MINIO_IDENTITY_OPENID_";
+const AUDIT: &str = "MINIO_AUDIT_WEBHOOK_";
+
+/// Returns the path of a file that exists only in the memory of this process, until it ends.
+fn in_memory(text: &str) -> Result<String> {
+    let mut file = File::from(memfd_create("onggi", MemfdFlags::CLOEXEC).context("create a file in memory")?);
+    file.write_all(text.as_bytes())?;
+    Ok(format!("/proc/self/fd/{}", file.into_raw_fd()))
+}
+
+/// Trusts the certificates in `CAs` and, as MinIO does, the server's own. Returns a file with all of them.
+pub fn authorities(certs: &Path, settings: &mut Settings, ignored: &mut Vec<String>) -> Result<Option<PathBuf>> {
+    let listed = std::fs::read_dir(certs.join("CAs")).into_iter().flatten().flatten().map(|entry| entry.path());
+    let mut all = String::new();
+    for path in listed.chain([certs.join("public.crt")]).filter(|path| path.is_file()) {
+        match text::read_pem_file(&path) {
+            Ok(pem) => all.extend([pem.as_str(), "\n"]),
+            Err(error) => ignored.push(format!("{} is not trusted: {error}", path.display())),
+        }
+    }
+    if all.trim().is_empty() {
+        return Ok(None);
+    }
+    let file = in_memory(&all)?;
+    for section in ["oidc", "audit", "traces", "vault", "office"] {
+        settings.set("--certs-dir", &format!("{section}.ca"), &file);
+    }
+    Ok(Some(file.into()))
+}
+
+pub fn audit(environment: &mut Environment, settings: &mut Settings, ignored: &mut Vec<String>) -> Result<()> {
+    let mut endings = BTreeSet::from_iter(environment.endings(&format!("{AUDIT}ENABLE")));
+    endings.extend(environment.endings(&format!("{AUDIT}ENDPOINT")));
+    let mut has_one = false;
+    for ending in endings {
+        let name = |key: &str| format!("{AUDIT}{key}{ending}");
+        let (url, token) = (environment.take(&name("ENDPOINT")), environment.take(&name("AUTH_TOKEN")));
+        if environment.switch(&name("ENABLE"))? != Some(true) {
+            ignored.push(format!("{} is not `on`, so that webhook is not used", name("ENABLE")));
+            continue;
+        }
+        let url = url.with_context(|| format!("{} needs {}", name("ENABLE"), name("ENDPOINT")))?;
+        ensure!(!has_one, "{}: the audit log has one webhook, not more: turn the others off", name("ENABLE"));
+        has_one = true;
+        settings.set(&name("ENDPOINT"), "audit.webhook", url);
+        settings.set(&name("ENDPOINT"), "audit.reads", true);
+        if let Some(token) = token {
+            settings.set(&name("AUTH_TOKEN"), "audit.token_file", in_memory(&token)?);
+        }
+        let difference = "arrays of entries with Onggi's fields, not MinIO's (docs/operate/monitor.md#audit-log)";
+        ignored.push(format!("{} gets {difference}", name("ENDPOINT")));
+    }
+    Ok(())
+}
+
+/// Returns whether there is a provider. The variables of further ones are left, and so are warned of.
+pub fn openid(environment: &mut Environment, settings: &mut Settings, ignored: &mut Vec<String>) -> Result<bool> {
+    let mut enabled = Vec::new();
+    for ending in environment.endings(&format!("{OPENID}CONFIG_URL")) {
+        if environment.switch(&format!("{OPENID}ENABLE{ending}"))? != Some(false) {
+            enabled.push(ending);
+        }
+    }
+    let Some(ending) = enabled.first() else { return Ok(false) };
+    let mut take = |key: &str| environment.take(&format!("{OPENID}{key}{ending}"));
+    let origin = format!("{OPENID}CONFIG_URL{ending}");
+    let issuer = match issuer(&take("CONFIG_URL").unwrap_or_default()) {
+        Ok(issuer) => issuer,
+        Err(why) => {
+            ignored.push(format!("{origin} is ignored, and the provider's tokens are refused: {why}"));
+            return Ok(false);
+        }
+    };
+    let client = take("CLIENT_ID").with_context(|| format!("{origin} needs {OPENID}CLIENT_ID{ending}"))?;
+    let mut set = |setting: &str, value: &str| settings.set(&origin, &format!("oidc.{setting}"), value);
+    set("issuer", &issuer);
+    set("client_id", &client);
+    // MinIO admits whoever has a policy. It gives them no storage of their own, and ignores their groups.
+    set("account", "root");
+    set("allowed_groups", "*");
+    set("own_users", "false");
+    set("groups_claim", "");
+    let claim = take("CLAIM_PREFIX").unwrap_or_default() + take("CLAIM_NAME").as_deref().unwrap_or("policy");
+    match take("ROLE_POLICY") {
+        Some(policies) => {
+            set("policy_claim", "");
+            set("policies", &policies);
+            set("claims_role", &URL_SAFE_NO_PAD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, client.as_bytes())));
+        }
+        None => set("policy_claim", &claim),
+    }
+    if let Some(secret) = take("CLIENT_SECRET") {
+        set("client_secret_file", &in_memory(&secret)?);
+    }
+    if let Some(name) = take("DISPLAY_NAME") {
+        set("name", &name);
+    }
+    if let Some(scopes) = take("SCOPES") {
+        let scopes: Vec<&str> = scopes.split(',').map(str::trim).filter(|scope| *scope != "openid").collect();
+        set("scopes", &scopes.join(","));
+    }
+    take("COMMENT");
+    ignored.push(format!(
+        "{origin} gives S3 credentials. Signing in on the web page would also give people storage of their own, so it \
+         needs ONGGI_OIDC_OWN_USERS=true (docs/single-sign-on.md)"
+    ));
+    Ok(true)
+}
+
+/// The issuer must be spelled as in its tokens. Auth0 and Authentik end it with a slash.
+fn issuer(config_url: &str) -> Result<String, String> {
+    let base = config_url.strip_suffix("/.well-known/openid-configuration");
+    let base = base.ok_or("expected a URL that ends in /.well-known/openid-configuration")?;
+    let has_slash = base.ends_with(".auth0.com") || base.contains("/application/o/");
+    Ok(SafeUrl::parse(base)?.0 + if has_slash { "/" } else { "" })
+}
+
+/// `MINIO_BROWSER_REDIRECT_URL` is where browsers reach the web page.
+pub fn web_origin(environment: &mut Environment, settings: &mut Settings, ignored: &mut Vec<String>) {
+    const VARIABLE: &str = "MINIO_BROWSER_REDIRECT_URL";
+    let Some(url) = environment.take(VARIABLE) else { return };
+    let uri = url.parse::<http::Uri>().unwrap_or_default();
+    let (Some(scheme), Some(authority), "/") = (uri.scheme_str(), uri.authority(), uri.path()) else {
+        ignored.push(format!("{VARIABLE} is ignored: the web page needs a host or a port of its own, without a path"));
+        return;
+    };
+    let usual_port = if scheme == "https" { ":443" } else { ":80" };
+    let host = authority.as_str().trim_end_matches(usual_port);
+    settings.set(VARIABLE, "oidc.web_origin", format!("{scheme}://{host}"));
+}

@@ -1,0 +1,134 @@
+//! The directories in MinIO's arguments, which may be those of several hosts: `http://minio{1...4}/data{1...2}`.
+//! Owns: which of the hosts is this process.
+
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use http::uri::Authority;
+use onggi_base::observability::logging;
+
+use crate::hosts::List;
+use crate::start::ellipses;
+
+/// The name of a container may resolve only some time after its start.
+const RESOLVE_TIME_MAX: Duration = Duration::from_secs(120);
+const RESOLVE_PAUSE: Duration = Duration::from_secs(1);
+
+pub struct Volumes {
+    /// Those of this host, at least one.
+    pub directories: Vec<PathBuf>,
+    /// `None` if there is one host.
+    pub several: Option<Several>,
+}
+
+pub struct Several {
+    pub list: List,
+    pub own_name: String,
+    /// Of the host that has most.
+    pub disks_max: usize,
+}
+
+struct Host {
+    origin: String,
+    name: String,
+    port: u16,
+    directories: Vec<PathBuf>,
+}
+
+impl Volumes {
+    /// `s3` is where this process listens.
+    pub fn parse(patterns: &[&str], s3: SocketAddr) -> Result<Self> {
+        let (mut hosts, mut directories) = (Vec::<Host>::new(), Vec::new());
+        for pattern in patterns {
+            ensure!(!pattern.contains(','), "{pattern}: the name of a data directory cannot have a comma");
+            for volume in ellipses::expand(pattern)? {
+                if !volume.contains("://") {
+                    directories.push(PathBuf::from(volume));
+                    continue;
+                }
+                let invalid = || format!("{pattern}: write a host's directory like http://minio1:9000/data");
+                let host = Host::parse(&volume, s3.port()).with_context(invalid)?;
+                match hosts.iter_mut().find(|known| known.origin == host.origin) {
+                    Some(known) => known.directories.extend(host.directories),
+                    None => hosts.push(host),
+                }
+            }
+        }
+        ensure!(hosts.is_empty() || directories.is_empty(), "name all directories with their hosts, or none");
+        match hosts.len() {
+            0 if directories.is_empty() => {
+                bail!("name a data directory, as in `minio server /data`, or set MINIO_VOLUMES")
+            }
+            0 => Ok(Self { directories, several: None }),
+            1 => Ok(Self { directories: hosts.remove(0).directories, several: None }),
+            2 => bail!("of two hosts, one would store nothing and protect nothing: list one host, or three and more"),
+            _ => {
+                let own = find_own(&hosts, s3)?;
+                let list = List { origins: hosts.iter().map(|host| host.origin.clone()).collect(), own };
+                let disks_max = hosts.iter().map(|host| host.directories.len()).max().unwrap_or(1);
+                let Host { name, directories, .. } = hosts.remove(own);
+                Ok(Self { directories, several: Some(Several { list, own_name: name, disks_max }) })
+            }
+        }
+    }
+}
+
+impl Host {
+    fn parse(url: &str, usual_port: u16) -> Option<Self> {
+        let (scheme, rest) = url.split_once("://").filter(|(scheme, _)| ["http", "https"].contains(scheme))?;
+        let (authority, path) = rest.split_once('/').filter(|(_, path)| !path.is_empty())?;
+        let authority: Authority = authority.parse().ok()?;
+        let (name, port) = (authority.host().to_ascii_lowercase(), authority.port_u16().unwrap_or(usual_port));
+        let directories = vec![PathBuf::from(format!("/{path}"))];
+        Some(Self { origin: format!("{scheme}://{name}:{port}"), name, port, directories })
+    }
+
+    fn bare_name(&self) -> &str {
+        self.name.trim_matches(['[', ']'])
+    }
+
+    fn is_reached_at(&self, listening: IpAddr) -> bool {
+        let addresses = (self.bare_name(), self.port).to_socket_addrs();
+        addresses.into_iter().flatten().any(|address| match listening.is_unspecified() {
+            true => is_local(address),
+            false => address.ip() == listening,
+        })
+    }
+}
+
+/// Connecting a UDP socket sends nothing. Being able to bind would prove nothing where `ip_nonlocal_bind` is set.
+fn is_local(address: SocketAddr) -> bool {
+    let source = || -> std::io::Result<IpAddr> {
+        let socket = UdpSocket::bind(if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
+        socket.connect(address)?;
+        Ok(socket.local_addr()?.ip())
+    };
+    address.ip().is_loopback() || source().is_ok_and(|source| source == address.ip())
+}
+
+fn find_own(hosts: &[Host], s3: SocketAddr) -> Result<usize> {
+    let with_port: Vec<usize> = (0..hosts.len()).filter(|at| hosts[*at].port == s3.port()).collect();
+    let those = |holds: &dyn Fn(&Host) -> bool| -> Vec<usize> {
+        with_port.iter().copied().filter(|at| holds(&hosts[*at])).collect()
+    };
+    // The machine's name comes first, because the address of another host may still be in DNS from an earlier start.
+    let machine = logging::machine().to_ascii_lowercase();
+    let named = those(&|host| host.name == machine || host.name.split('.').next() == Some(machine.as_str()));
+    if let [own] = named[..] {
+        return Ok(own);
+    }
+    let (may_change, begun) = (!those(&|host| host.bare_name().parse::<IpAddr>().is_err()).is_empty(), Instant::now());
+    loop {
+        match those(&|host| host.is_reached_at(s3.ip()))[..] {
+            [own] => return Ok(own),
+            [] if may_change && begun.elapsed() < RESOLVE_TIME_MAX => {
+                eprintln!("waiting until a name in the list of hosts resolves to this machine");
+                std::thread::sleep(RESOLVE_PAUSE);
+            }
+            [] => bail!("no host of the list is this machine with the port {}: check --address", s3.port()),
+            _ => bail!("several hosts of the list are this machine with the port {}: give --address an IP", s3.port()),
+        }
+    }
+}
