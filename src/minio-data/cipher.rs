@@ -1,0 +1,104 @@
+//! MinIO's two formats of encrypted streams: DARE 2.0 for objects and their keys, and `sio` for its own files.
+
+use std::io::{Cursor, Read};
+
+use anyhow::{Result, anyhow, ensure};
+use ring::aead::{AES_256_GCM, Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
+use ring::hmac;
+
+use crate::stream::{Stream, blocks, exactly, header};
+
+const TAG_BYTES: usize = 16;
+const DARE_HEADER_BYTES: usize = 16;
+const DARE_PAYLOAD_BYTES: u64 = 64 << 10;
+const SIO_PAYLOAD_BYTES: usize = 16 << 10;
+/// The flag of the last package of a stream.
+const LAST: u8 = 0x80;
+
+#[derive(Clone, Copy, PartialEq)]
+pub struct Key(pub [u8; 32]);
+
+#[derive(Clone, Copy)]
+pub enum Cipher {
+    Aes,
+    ChaCha,
+}
+
+impl std::fmt::Debug for Key {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str("Key")
+    }
+}
+
+impl Key {
+    pub fn of(bytes: &[u8]) -> Result<Self> {
+        bytes.try_into().map(Self).map_err(|_| anyhow!("a key does not have 32 bytes"))
+    }
+
+    /// HMAC-SHA256 of the pieces in a row.
+    pub fn derive(self, pieces: &[&[u8]]) -> Self {
+        let mut key = [0; 32];
+        key.copy_from_slice(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.0), &pieces.concat()).as_ref());
+        Self(key)
+    }
+
+    fn for_cipher(self, cipher: Cipher) -> Result<LessSafeKey> {
+        let algorithm = match cipher {
+            Cipher::Aes => &AES_256_GCM,
+            Cipher::ChaCha => &CHACHA20_POLY1305,
+        };
+        UnboundKey::new(algorithm, &self.0).map(LessSafeKey::new).map_err(|_| anyhow!("a key does not fit its cipher"))
+    }
+
+    pub fn open(self, cipher: Cipher, nonce: &[u8], associated: &[u8], mut sealed: Vec<u8>) -> Result<Vec<u8>> {
+        let (key, wrong) = (self.for_cipher(cipher)?, |_| anyhow!("the key is wrong, or the data is damaged"));
+        let nonce = Nonce::try_assume_unique_for_key(nonce).map_err(wrong)?;
+        let bytes = key.open_in_place(nonce, Aad::from(associated), &mut sealed).map_err(wrong)?.len();
+        sealed.truncate(bytes);
+        Ok(sealed)
+    }
+
+    /// A package has the version, the cipher, its length less one, and the nonce of the stream, then payload and tag.
+    pub fn open_dare(self, mut stream: Stream) -> Stream {
+        let (mut count, mut has_ended) = (0_u32, false);
+        blocks(move || {
+            let Some(header) = header::<DARE_HEADER_BYTES>(&mut stream)? else {
+                ensure!(has_ended || count == 0, "its encrypted data ends too early");
+                return Ok(None);
+            };
+            let [version, cipher, low, high, mut nonce @ ..] = header;
+            ensure!(version == 0x20 && cipher <= 1 && !has_ended, "its encrypted data has an unknown format");
+            let sealed = exactly(&mut stream, usize::from(u16::from_le_bytes([low, high])) + 1 + TAG_BYTES)?;
+            nonce[8..].iter_mut().zip(count.to_le_bytes()).for_each(|(byte, of_count)| *byte ^= of_count);
+            (count, has_ended) = (count.wrapping_add(1), nonce[0] & LAST != 0);
+            self.open(if cipher == 0 { Cipher::Aes } else { Cipher::ChaCha }, &nonce, &header[..4], sealed).map(Some)
+        })
+    }
+
+    pub fn open_short_dare(self, sealed: Vec<u8>) -> Result<Vec<u8>> {
+        let mut opened = Vec::new();
+        self.open_dare(Box::new(Cursor::new(sealed))).read_to_end(&mut opened)?;
+        Ok(opened)
+    }
+
+    /// Fragments count from 1. Each authenticates whether it is the last one, and the tag of an empty fragment 0.
+    pub fn open_sio(self, cipher: Cipher, nonce: &[u8], sealed: &[u8]) -> Result<Vec<u8>> {
+        let nonce_of = |count: u32| [nonce, &count.to_le_bytes()].concat();
+        let first = Nonce::try_assume_unique_for_key(&nonce_of(0)).map_err(|_| anyhow!("its nonce is damaged"))?;
+        let tag = self.for_cipher(cipher)?.seal_in_place_separate_tag(first, Aad::empty(), &mut []);
+        let tag = tag.map_err(|_| anyhow!("the cipher has failed"))?;
+        let (mut fragments, mut opened) =
+            ((1..).zip(sealed.chunks(SIO_PAYLOAD_BYTES + TAG_BYTES)).peekable(), Vec::new());
+        while let Some((count, fragment)) = fragments.next() {
+            let associated = [&[if fragments.peek().is_none() { LAST } else { 0 }], tag.as_ref()].concat();
+            opened.extend(self.open(cipher, &nonce_of(count), &associated, fragment.to_vec())?);
+        }
+        Ok(opened)
+    }
+}
+
+/// Returns the size of what a DARE stream of this size contains.
+pub fn dare_payload_bytes(stored_bytes: u64) -> u64 {
+    let overhead = (DARE_HEADER_BYTES + TAG_BYTES) as u64;
+    stored_bytes.saturating_sub(stored_bytes.div_ceil(DARE_PAYLOAD_BYTES + overhead) * overhead)
+}

@@ -1,0 +1,200 @@
+//! Which directories are disks of MinIO's, and how they form erasure sets. Each says so in its `format.json`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::Value;
+
+/// The folder of MinIO's own files.
+pub const SYSTEM: &str = ".minio.sys";
+const DISKS_MAX: usize = 10_000;
+const BUCKETS_MAX: usize = 1_000_000;
+const JSON_BYTES_MAX: u64 = 8 << 20;
+
+pub struct Layout {
+    /// Objects are plain files, on the one disk of the one set.
+    pub is_plain: bool,
+    pub pools: usize,
+    /// Of all pools.
+    pub sets: Vec<Set>,
+    pub buckets: Vec<String>,
+    pub warnings: Vec<String>,
+}
+
+pub struct Set {
+    /// With the missing disks.
+    pub width: usize,
+    pub disks: Vec<Disk>,
+}
+
+pub struct Disk {
+    pub root: PathBuf,
+    /// It has replaced another one and is not filled yet, so what it lacks may exist.
+    pub is_healing: bool,
+}
+
+enum Format {
+    Plain,
+    Erasure { deployment: String, this: String, sets: Vec<Vec<String>> },
+}
+
+/// Returns whether MinIO has formatted the directory.
+pub fn holds_data(directory: &Path) -> bool {
+    directory.join(SYSTEM).join("format.json").exists()
+}
+
+/// Expands ellipses as MinIO does: `/disk{1...4}`, or `{01...16}` with leading zeros.
+pub fn expand(pattern: &str) -> Result<Vec<PathBuf>> {
+    let (mut paths, mut rest) = (vec![String::new()], pattern);
+    while let Some((before, after)) = rest.split_once("...")
+        && let (Some((text, first)), Some((last, after))) = (before.rsplit_once('{'), after.split_once('}'))
+    {
+        let range = first.parse::<usize>().ok().zip(last.parse::<usize>().ok()).filter(|(first, last)| first <= last);
+        let (from, to) = range.with_context(|| format!("`{pattern}` has no range like {{1...4}}"))?;
+        ensure!(to - from < DISKS_MAX / paths.len(), "`{pattern}` names more than {DISKS_MAX} directories");
+        let digits = if first.starts_with('0') && first.len() > 1 { last.len().min(20) } else { 0 };
+        paths = paths.iter().flat_map(|path| (from..=to).map(move |at| format!("{path}{text}{at:0digits$}"))).collect();
+        rest = after;
+    }
+    Ok(paths.into_iter().map(|path| PathBuf::from(path + rest)).collect())
+}
+
+impl Layout {
+    pub fn open(directories: &[PathBuf]) -> Result<Self> {
+        let (mut warnings, mut deployments) = (Vec::new(), BTreeSet::new());
+        let mut pools: BTreeMap<_, BTreeMap<String, &PathBuf>> = BTreeMap::new();
+        for directory in directories {
+            match format_of(directory) {
+                Ok(Format::Plain) => {
+                    ensure!(directories.len() == 1, "{} has plain files: import it alone", directory.display());
+                    let disks = vec![Disk { root: directory.clone(), is_healing: false }];
+                    return Self::with_buckets(true, 1, vec![Set { width: 1, disks }], warnings);
+                }
+                Ok(Format::Erasure { deployment, this, sets }) => {
+                    deployments.insert(deployment);
+                    if pools.entry(sets).or_default().insert(this, directory).is_some() {
+                        bail!("{} is the same disk as another directory", directory.display());
+                    }
+                }
+                Err(error) => warnings.push(format!("{} is no usable disk of MinIO's: {error:#}", directory.display())),
+            }
+        }
+        ensure!(!pools.is_empty(), "found no data of MinIO's: {}", warnings.join("; "));
+        ensure!(deployments.len() == 1, "the directories belong to different MinIOs: import one after the other");
+        let mut sets = Vec::new();
+        for (ids, roots) in pools.iter().flat_map(|(sets, roots)| sets.iter().map(move |ids| (ids, roots))) {
+            let disk = |root: &&PathBuf| Disk {
+                root: root.to_path_buf(),
+                is_healing: root.join(SYSTEM).join("buckets/.healing.bin").exists(),
+            };
+            let set = Set { width: ids.len(), disks: ids.iter().filter_map(|id| roots.get(id)).map(disk).collect() };
+            if set.missing() > 0 {
+                warnings.push(format!("an erasure set lacks {} of its {} disks", set.missing(), set.width));
+            }
+            ensure!(set.can_do_without(0), "{}; name all of MinIO's directories", warnings.join("; "));
+            sets.push(set);
+        }
+        Self::with_buckets(false, pools.len(), sets, warnings)
+    }
+
+    fn with_buckets(is_plain: bool, pools: usize, sets: Vec<Set>, mut warnings: Vec<String>) -> Result<Self> {
+        let (mut folders, mut buckets) = (BTreeMap::<String, bool>::new(), Vec::new());
+        for set in &sets {
+            set.folders()?.into_iter().for_each(|(name, is_bucket)| *folders.entry(name).or_default() |= is_bucket);
+        }
+        for (name, is_bucket) in folders {
+            match is_bucket {
+                true => buckets.push(name),
+                false => warnings.push(format!("the folder {name} is left out: too few disks have it to be a bucket")),
+            }
+        }
+        Ok(Self { is_plain, pools, sets, buckets, warnings })
+    }
+}
+
+impl Set {
+    pub fn missing(&self) -> usize {
+        self.width - self.disks.len()
+    }
+
+    /// Every acknowledged write has reached more than half of the disks, so one of the others knows of it.
+    pub fn can_do_without(&self, failed: usize) -> bool {
+        self.missing() + failed <= self.width / 2
+    }
+
+    /// Returns each folder with whether it is a bucket. A disk that was away may still have a deleted one.
+    fn folders(&self) -> Result<Vec<(String, bool)>> {
+        let (mut holders, mut failed) = (BTreeMap::<String, usize>::new(), 0);
+        for disk in &self.disks {
+            match folders_in(&disk.root) {
+                Ok(names) => names.into_iter().for_each(|name| *holders.entry(name).or_default() += 1),
+                Err(_) if self.can_do_without(failed + 1) => failed += 1,
+                Err(error) => return Err(error.context(format!("cannot list {}", disk.root.display()))),
+            }
+        }
+        let unknown = self.missing() + failed + self.disks.iter().filter(|disk| disk.is_healing).count();
+        Ok(holders.into_iter().map(|(name, count)| (name, count + unknown >= self.width.div_ceil(2))).collect())
+    }
+}
+
+fn folders_in(root: &Path) -> Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(root)? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if !name.starts_with('.') && name != "lost+found" && entry.path().is_dir() {
+            ensure!(names.len() < BUCKETS_MAX, "it has more than {BUCKETS_MAX} folders");
+            names.push(name);
+        }
+    }
+    Ok(names)
+}
+
+fn format_of(directory: &Path) -> Result<Format> {
+    let format = read_json(&directory.join(SYSTEM).join("format.json"))?.context("it has no .minio.sys/format.json")?;
+    let text = |value: &Value| value.as_str().unwrap_or("").to_owned();
+    match format["format"].as_str() {
+        Some("fs") => Ok(Format::Plain),
+        Some("xl" | "xl-single") => {
+            let sets: Vec<Vec<String>> = serde_json::from_value(format["xl"]["sets"].clone())?;
+            let this = text(&format["xl"]["this"]);
+            ensure!(sets.iter().any(|set| set.contains(&this)), "its format.json puts it in no erasure set");
+            Ok(Format::Erasure { deployment: text(&format["id"]), this, sets })
+        }
+        _ => bail!("its format.json names an unknown layout"),
+    }
+}
+
+/// `None`: there is no such file, or it is empty.
+pub fn read_json(path: &Path) -> Result<Option<Value>> {
+    let Some(file) = unless_absent(File::open(path))? else { return Ok(None) };
+    let mut text = Vec::new();
+    file.take(JSON_BYTES_MAX).read_to_end(&mut text)?;
+    Ok(if text.is_empty() { None } else { Some(serde_json::from_slice(&text)?) })
+}
+
+pub fn unless_absent<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
+    match outcome {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
+        outcome => outcome.map(Some),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ellipses_are_expanded() {
+        let names =
+            |pattern| expand(pattern).unwrap().iter().map(|path| path.display().to_string()).collect::<Vec<_>>();
+        assert_eq!(names("/a{1...2}/b{09...10}/c"), ["/a1/b09/c", "/a1/b10/c", "/a2/b09/c", "/a2/b10/c"]);
+        assert_eq!(names("/a{b}..."), ["/a{b}..."]);
+        for wrong in ["{2...1}", "{a...z}", "{0...18446744073709551615}", "{1...200}{1...200}"] {
+            assert!(expand(wrong).is_err(), "{wrong}");
+        }
+    }
+}

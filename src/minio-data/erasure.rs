@@ -1,0 +1,124 @@
+//! The stored bytes of a part, from its shards on the disks of a set.
+//! Each block is cut into data shards, and parity shards are added. A file has one shard of each block, after its checksum.
+//! Invariant: no shard is used before its checksum is verified.
+
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+
+use anyhow::ensure;
+use highway::{HighwayHash, HighwayHasher, Key};
+
+use crate::stream::{Stream, blocks};
+use crate::version::Part;
+
+const CHECKSUM_BYTES: usize = 32;
+/// The same for every MinIO.
+const CHECKSUM_KEY: Key =
+    Key([0xcd8a_238e_fa34_e74b, 0x5285_96bb_e683_3e26, 0x1444_9fa3_5d93_0f04, 0xa036_de22_139d_e097]);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Code {
+    pub data: u8,
+    pub parity: u8,
+    pub block_bytes: u64,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Place {
+    /// At this offset of an `xl.meta`.
+    Inline(PathBuf, u64),
+    /// In a folder with a file for each part.
+    Parts(PathBuf),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Shards {
+    code: Code,
+    /// By the number of the shard, so that data shards are tried first.
+    places: Vec<(u8, Place)>,
+}
+
+impl Shards {
+    pub fn new(code: Code, mut places: Vec<(u8, Place)>) -> Self {
+        places.sort_by_key(|(number, _)| *number);
+        Self { code, places }
+    }
+
+    /// Leaves out the first `skipped` bytes.
+    pub fn read(&self, part: Part, skipped: u64) -> Stream {
+        let (Code { data, block_bytes, .. }, mut at) = (self.code, skipped);
+        let places = self.places.clone();
+        blocks(move || {
+            if at >= part.stored_bytes {
+                return Ok(None);
+            }
+            let (block, within) = (at / block_bytes, at % block_bytes);
+            let bytes = block_bytes.min(part.stored_bytes - (at - within));
+            let offset = block.saturating_mul(block_bytes.div_ceil(data.into()) + CHECKSUM_BYTES as u64);
+            let mut shards: Vec<(u8, Vec<u8>)> = Vec::new();
+            for (number, place) in &places {
+                if shards.len() < usize::from(data) && shards.last().is_none_or(|(last, _)| last != number) {
+                    let shard = read_shard(place, part.number, offset, bytes.div_ceil(data.into()) as usize);
+                    shards.extend(shard.map(|shard| (*number, shard)));
+                }
+            }
+            let (intact, number) = (shards.len(), part.number);
+            ensure!(
+                intact == usize::from(data),
+                "part {number} is damaged at byte {at}: {intact} of {data} needed shards are intact"
+            );
+            let mut joined = join(&shards);
+            joined.truncate(bytes as usize);
+            joined.drain(..within as usize);
+            at += bytes - within;
+            Ok(Some(joined))
+        })
+    }
+}
+
+/// `None`: it is missing or damaged. The file is opened for each block, so that many readers need few descriptors.
+fn read_shard(place: &Place, part: u64, offset: u64, bytes: usize) -> Option<Vec<u8>> {
+    let (file, start) = match place {
+        Place::Inline(path, start) => (File::open(path), *start),
+        Place::Parts(folder) => (File::open(folder.join(format!("part.{part}"))), 0),
+    };
+    let mut read = vec![0; CHECKSUM_BYTES + bytes];
+    file.ok()?.read_exact_at(&mut read, start.checked_add(offset)?).ok()?;
+    let checksum = HighwayHasher::new(CHECKSUM_KEY).hash256(&read[CHECKSUM_BYTES..]).map(u64::to_le_bytes);
+    let is_intact = read.drain(..CHECKSUM_BYTES).as_slice() == checksum.as_flattened();
+    is_intact.then_some(read)
+}
+
+/// Returns the data shards in a row, from as many different shards of any kind.
+///
+/// Byte for byte, shard `n` is the value at `n` of one polynomial over GF(2⁸): that is what a systematic Vandermonde matrix
+/// computes. So Lagrange's interpolation gives a missing shard.
+fn join(shards: &[(u8, Vec<u8>)]) -> Vec<u8> {
+    let bytes = shards.first().map_or(0, |(_, shard)| shard.len());
+    let mut joined = vec![0; bytes * shards.len()];
+    for (wanted, into) in (0..=u8::MAX).zip(joined.chunks_mut(bytes.max(1))) {
+        if let Some((_, shard)) = shards.iter().find(|(number, _)| *number == wanted) {
+            into.copy_from_slice(shard);
+            continue;
+        }
+        for (number, shard) in shards {
+            let others = shards.iter().map(|(other, _)| other).filter(|other| *other != number);
+            let weight = others.fold(1, |weight, other| times(weight, times(wanted ^ other, inverse(number ^ other))));
+            let products: [u8; 256] = std::array::from_fn(|byte| times(weight, byte as u8));
+            into.iter_mut().zip(shard).for_each(|(sum, byte)| *sum ^= products[usize::from(*byte)]);
+        }
+    }
+    joined
+}
+
+/// Modulo x⁸ + x⁴ + x³ + x² + 1.
+fn times(a: u8, b: u8) -> u8 {
+    (0..8).rev().fold(0, |sum: u8, bit| (sum << 1) ^ ((sum >> 7) * 0x1d) ^ (((b >> bit) & 1) * a))
+}
+
+/// `a` to the power of 254.
+fn inverse(a: u8) -> u8 {
+    let to_127 = (0..6).fold(a, |power, _| times(times(power, power), a));
+    times(to_127, to_127)
+}

@@ -1,0 +1,122 @@
+//! MinIO's users, groups, policies and service accounts. Temporary credentials are not read.
+//! Invariant: all of them or none, because a missing file might have denied something.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use serde_json::{Value, json};
+
+use crate::Data;
+use crate::disks::SYSTEM;
+use crate::walk::{Found, Walk};
+
+const BYTES_MAX: usize = 256 << 20;
+/// The policies that MinIO has without a file, as far as they are about S3.
+const BUILT_IN: [(&str, &[&str]); 4] = [
+    ("consoleAdmin", &["s3:*"]),
+    ("readonly", &["s3:GetBucketLocation", "s3:GetObject"]),
+    ("readwrite", &["s3:*"]),
+    ("writeonly", &["s3:PutObject"]),
+];
+
+#[derive(Default)]
+pub struct Iam {
+    pub policies: BTreeMap<String, Value>,
+    pub users: BTreeMap<String, User>,
+    pub groups: BTreeMap<String, Group>,
+    pub service_accounts: BTreeMap<String, ServiceAccount>,
+    /// Names of policies, with commas.
+    pub policies_of_users: BTreeMap<String, String>,
+    pub policies_of_groups: BTreeMap<String, String>,
+}
+
+pub struct User {
+    pub secret_key: String,
+    pub is_enabled: bool,
+}
+
+pub struct Group {
+    pub members: Vec<String>,
+    pub is_enabled: bool,
+}
+
+pub struct ServiceAccount {
+    pub parent: String,
+    pub secret_key: String,
+    pub is_enabled: bool,
+    /// Null if it has the rights of its parent.
+    pub policy: Value,
+    /// RFC 3339. 1970 or earlier means never.
+    pub expiration: Option<String>,
+}
+
+impl Data {
+    pub fn iam(&self) -> Result<Iam> {
+        let (mut iam, mut bytes) = (Iam::default(), 0);
+        for (name, actions) in BUILT_IN {
+            let statement = json!({ "Effect": "Allow", "Action": actions, "Resource": ["arn:aws:s3:::*"] });
+            iam.policies.insert(name.to_owned(), json!({ "Version": "2012-10-17", "Statement": [statement] }));
+        }
+        for kind in ["policies", "users", "groups", "service-accounts", "policydb/users", "policydb/groups"] {
+            for found in Walk::new(self.layout.clone(), &format!("{SYSTEM}/config/iam/{kind}")) {
+                let Found::Key(name) = found? else { continue };
+                let path = format!("config/iam/{kind}/{name}");
+                if !name.ends_with(".json") {
+                    continue;
+                }
+                let Some(file) = self.document(&path)? else { continue };
+                bytes += file.len();
+                ensure!(bytes <= BYTES_MAX, "the users and policies have more than {BYTES_MAX} bytes");
+                let added = self.secrets.open_json(&path, &file).and_then(|json| iam.add(kind, &name, &json));
+                added.with_context(|| format!("cannot read {SYSTEM}/{path}"))?;
+            }
+        }
+        Ok(iam)
+    }
+}
+
+impl Iam {
+    fn add(&mut self, kind: &str, path: &str, json: &Value) -> Result<()> {
+        let text = |value: &Value| value.as_str().map(str::to_owned).context("it has an unknown form");
+        let (name, file) = path.rsplit_once('/').unwrap_or_default();
+        // Older releases have nothing around the credentials or the policy.
+        let keys = json.get("credentials").unwrap_or(json);
+        let is_enabled = !matches!(keys["status"].as_str(), Some("off" | "disabled"));
+        let (name, mapped) = (name.to_owned(), path.strip_suffix(".json").unwrap_or(path).to_owned());
+        match (kind, file) {
+            ("policies", "policy.json") => drop(self.policies.insert(name, json.get("Policy").unwrap_or(json).clone())),
+            ("users", "identity.json") => {
+                self.users.insert(name, User { secret_key: text(&keys["secretKey"])?, is_enabled });
+            }
+            ("groups", "members.json") => {
+                let members = json["members"].as_array().into_iter().flatten().map(text).collect::<Result<_>>()?;
+                self.groups.insert(name, Group { members, is_enabled });
+            }
+            ("service-accounts", "identity.json") => {
+                let account = ServiceAccount {
+                    parent: text(&keys["parentUser"])?,
+                    secret_key: text(&keys["secretKey"])?,
+                    is_enabled,
+                    policy: policy_in(&text(&keys["sessionToken"])?).context("its token is damaged")?,
+                    expiration: text(&keys["expiration"]).ok(),
+                };
+                self.service_accounts.insert(name, account);
+            }
+            ("policydb/users", _) => drop(self.policies_of_users.insert(mapped, text(&json["policy"])?)),
+            ("policydb/groups", _) => drop(self.policies_of_groups.insert(mapped, text(&json["policy"])?)),
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+/// The policy of a service account is a claim of its JSON Web Token.
+fn policy_in(token: &str) -> Option<Value> {
+    let claims: Value = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?).ok()?;
+    match claims.get("sessionPolicy") {
+        Some(policy) => serde_json::from_slice(&STANDARD.decode(policy.as_str()?).ok()?).ok(),
+        None => Some(Value::Null),
+    }
+}

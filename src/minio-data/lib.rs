@@ -1,0 +1,171 @@
+//! Reads the data directories of a MinIO that is not running (docs/internals/minio-data.md). Every call blocks.
+//! Invariant: files are only read, and what cannot be read is named.
+
+mod cipher;
+mod disks;
+mod erasure;
+mod iam;
+mod plain;
+mod quorum;
+mod s2;
+mod secrets;
+mod settings;
+mod stream;
+#[cfg(test)]
+mod tests;
+mod version;
+mod walk;
+mod xl_meta;
+
+use std::collections::BTreeSet;
+use std::io::Read;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::disks::{Layout, SYSTEM};
+pub use crate::disks::{expand, holds_data};
+pub use crate::iam::{Group, Iam, ServiceAccount, User};
+pub use crate::secrets::Secrets;
+pub use crate::settings::Settings;
+pub use crate::stream::Stream;
+pub use crate::version::{Encryption, Object, State, Version};
+use crate::walk::Walk;
+
+/// Of a file with settings, a user or a policy.
+const DOCUMENT_BYTES_MAX: u64 = 32 << 20;
+
+/// All disks of one MinIO.
+#[derive(Clone)]
+pub struct Data {
+    layout: Arc<Layout>,
+    secrets: Arc<Secrets>,
+}
+
+/// A key with its versions, the oldest first.
+#[derive(Debug)]
+pub struct Key {
+    pub name: String,
+    pub versions: Result<Vec<Version>>,
+}
+
+/// The keys of a bucket, in the order of S3. After an error, keys are missing.
+pub struct Keys {
+    data: Data,
+    bucket: String,
+    walk: Walk,
+}
+
+/// What an import will write.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Size {
+    pub buckets: u64,
+    /// With delete markers.
+    pub versions: u64,
+    /// As clients read them: decompressed, and without parity.
+    pub bytes: u64,
+}
+
+/// Returns `None` if no directory is a disk of MinIO's. Reads the metadata of every key, but no data.
+pub fn survey(directories: &[PathBuf]) -> Result<Option<Size>> {
+    if !directories.iter().any(|directory| holds_data(directory)) {
+        return Ok(None);
+    }
+    let (data, mut size) = (Data::open(directories, Secrets::default())?, Size::default());
+    for bucket in data.buckets() {
+        size.buckets += 1;
+        // The import names what cannot be read.
+        let versions = data.keys(bucket).flatten().flat_map(|key| key.versions.unwrap_or_default());
+        for version in versions.filter(|version| !matches!(version.state, State::Leftover(_))) {
+            size.versions += 1;
+            size.bytes = size.bytes.saturating_add(version.bytes);
+        }
+    }
+    Ok(Some(size))
+}
+
+impl Data {
+    /// The order of the directories does not matter.
+    pub fn open(directories: &[PathBuf], secrets: Secrets) -> Result<Self> {
+        let data = Self { layout: Arc::new(Layout::open(directories)?), secrets: Arc::new(secrets) };
+        // The file is only a second opinion, so its damage stops nothing.
+        let pools = data.document("pool.bin").ok().flatten().and_then(|file| settings::pools_in_use(&file));
+        let (pools, found) = (pools.unwrap_or_default(), data.layout.pools);
+        ensure!(
+            pools.len() <= found,
+            "MinIO had {} pools, and only {found} are here: {}",
+            pools.len(),
+            pools.join(" ")
+        );
+        Ok(data)
+    }
+
+    pub fn secrets(&self) -> &Secrets {
+        &self.secrets
+    }
+
+    /// Returns a line for each disk that is missing or cannot be used, and for each folder that is no bucket.
+    pub fn warnings(&self) -> &[String] {
+        &self.layout.warnings
+    }
+
+    /// Returns them sorted.
+    pub fn buckets(&self) -> &[String] {
+        &self.layout.buckets
+    }
+
+    pub fn keys(&self, bucket: &str) -> Keys {
+        Keys { data: self.clone(), bucket: bucket.to_owned(), walk: Walk::new(self.layout.clone(), bucket) }
+    }
+
+    fn versions(&self, bucket: &str, key: &str) -> Result<Vec<Version>> {
+        let mut versions = Vec::new();
+        for set in &self.layout.sets {
+            let found = match self.layout.is_plain {
+                true => set.disks.iter().filter_map(|disk| plain::find(&disk.root, bucket, key).transpose()).collect(),
+                false => quorum::find(set, bucket, key),
+            };
+            versions.extend(found?.into_iter().map(|found| Version::new(found, (bucket, key), &self.secrets)));
+        }
+        // While a pool is emptied, two have the same version. And a null version may have been replaced.
+        versions.sort_by_key(|version| std::cmp::Reverse(version.modified_ns));
+        let mut ids = BTreeSet::new();
+        versions.retain(|version| matches!(version.state, State::Leftover(_)) || ids.insert(version.id.clone()));
+        versions.reverse();
+        Ok(versions)
+    }
+
+    /// Reads one of MinIO's own files, which are stored like objects.
+    fn document(&self, path: &str) -> Result<Option<Vec<u8>>> {
+        let read = || {
+            let mut versions = self.versions(SYSTEM, path)?;
+            versions.retain(|version| !matches!(version.state, State::Leftover(_)));
+            let Some(version) = versions.pop().filter(|version| !matches!(version.state, State::Marker)) else {
+                return Ok(None);
+            };
+            ensure!(version.bytes <= DOCUMENT_BYTES_MAX, "it is too large");
+            let mut bytes = Vec::new();
+            version.object()?.read(0..version.bytes).read_to_end(&mut bytes)?;
+            anyhow::Ok(Some(bytes))
+        };
+        read().with_context(|| format!("cannot read {SYSTEM}/{path}"))
+    }
+}
+
+impl Iterator for Keys {
+    type Item = Result<Key>;
+
+    fn next(&mut self) -> Option<Result<Key>> {
+        loop {
+            let key = match self.walk.next()? {
+                Ok(walk::Found::Key(name)) => Key { versions: self.data.versions(&self.bucket, &name), name },
+                Ok(walk::Found::NoText(name)) => Key { name, versions: Err(anyhow::anyhow!("its name is not UTF-8")) },
+                Err(error) => return Some(Err(error)),
+            };
+            if !key.versions.as_ref().is_ok_and(Vec::is_empty) {
+                return Some(Ok(key));
+            }
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! The layout that a single disk had until 2022: an object is a plain file, and its headers are in an `fs.json` elsewhere.
+
+use std::fs;
+use std::path::Path;
+use std::time::UNIX_EPOCH;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+
+use crate::disks::{SYSTEM, read_json, unless_absent};
+use crate::version::{Fields, Location, NULL, Part, Stored, Verdict};
+
+const ETAG_OF_NOTHING: &str = "d41d8cd98f00b204e9800998ecf8427e";
+
+pub fn find(root: &Path, bucket: &str, key: &str) -> Result<Option<Stored>> {
+    let (path, is_folder) = (root.join(bucket).join(key), key.ends_with('/'));
+    let Some(file) = unless_absent(fs::metadata(&path))? else {
+        ensure!(!path.is_symlink(), "it is a link to nothing");
+        return Ok(None);
+    };
+    ensure!(is_folder || file.is_file(), "it is no regular file");
+    let bytes = if is_folder { 0 } else { file.len() };
+    let notes = match is_folder || bucket == SYSTEM {
+        true => None,
+        false => read_json(&root.join(SYSTEM).join("buckets").join(bucket).join(key).join("fs.json"))
+            .context("its fs.json cannot be read")?,
+    };
+    let notes = notes.unwrap_or_default();
+    let field = |(name, value): (&String, &Value)| Some((name.to_ascii_lowercase(), value.as_str()?.into()));
+    let mut fields: Fields = notes["meta"].as_object().into_iter().flatten().filter_map(field).collect();
+    let guessed = mime_guess::from_path(key).first_raw().filter(|_| !is_folder).unwrap_or("application/octet-stream");
+    fields.entry("content-type".into()).or_insert_with(|| guessed.into());
+    if is_folder {
+        fields.insert("etag".into(), ETAG_OF_NOTHING.into());
+    }
+    let part = |part: &Value| {
+        Some(Part {
+            number: part["number"].as_u64()?,
+            stored_bytes: part["size"].as_u64()?,
+            bytes: part["actualSize"].as_u64(),
+        })
+    };
+    let mut parts: Vec<_> = notes["parts"].as_array().into_iter().flatten().filter_map(part).collect();
+    // Another program may have written the file since.
+    if parts.iter().try_fold(0_u64, |sum, part| sum.checked_add(part.stored_bytes)) != Some(bytes) {
+        parts = vec![Part { number: 1, stored_bytes: bytes, bytes: None }];
+    }
+    let modified = file.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let modified_ns = modified.as_nanos().try_into().unwrap_or(u64::MAX);
+    Ok(Some(Stored { id: NULL.to_owned(), modified_ns, fields, parts, verdict: Verdict::At(Location::File(path)) }))
+}

@@ -1,0 +1,79 @@
+//! The settings of a bucket, and the list of pools. Each is a file with two format numbers and a MessagePack map.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result};
+use rmpv::Value;
+
+use crate::{Data, xl_meta};
+
+/// The name of a setting in S3, its field in `.metadata.bin`, and the file that it had before 2020.
+const DOCUMENTS: [(&str, &str, &str); 8] = [
+    ("encryption", "EncryptionConfigXML", "bucket-encryption.xml"),
+    ("lifecycle", "LifecycleConfigXML", "lifecycle.xml"),
+    ("notification", "NotificationConfigXML", "notification.xml"),
+    ("object-lock", "ObjectLockConfigXML", "object-lock.xml"),
+    ("policy", "PolicyConfigJSON", "policy.json"),
+    ("replication", "ReplicationConfigXML", "replication.xml"),
+    ("tagging", "TaggingConfigXML", "tagging.xml"),
+    ("versioning", "VersioningConfigXML", "versioning.xml"),
+];
+/// What the flag `LockEnabled` of older releases stands for.
+const OF_LOCKS: [(&str, &str); 2] = [
+    (
+        "object-lock",
+        "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>",
+    ),
+    ("versioning", "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"),
+];
+
+#[derive(Debug, Default)]
+pub struct Settings {
+    /// As MinIO answers `GET /BUCKET?NAME`, by that name.
+    pub documents: BTreeMap<&'static str, String>,
+    pub quota_bytes: Option<u64>,
+}
+
+impl Data {
+    pub fn settings(&self, bucket: &str) -> Result<Settings> {
+        let file = self.document(&format!("buckets/{bucket}/.metadata.bin"))?;
+        let all = file.map(|file| map_in(&file).context("its .metadata.bin is damaged")).transpose()?;
+        let mut documents = BTreeMap::new();
+        for (name, field, old_file) in DOCUMENTS {
+            let document = match &all {
+                Some(all) => all[field].as_slice().map(<[u8]>::to_vec),
+                None => self.document(&format!("buckets/{bucket}/{old_file}"))?,
+            };
+            if let Some(document) = document.filter(|document| !document.is_empty()) {
+                documents.insert(name, String::from_utf8(document).with_context(|| format!("its {name}"))?);
+            }
+        }
+        // MinIO's own note among the rules.
+        if let Some(rules) = documents.get_mut("lifecycle")
+            && let Some((before, rest)) = rules.split_once("<ExpiryUpdatedAt>")
+            && let Some((_, after)) = rest.split_once("</ExpiryUpdatedAt>")
+        {
+            *rules = format!("{before}{after}");
+        }
+        let all = all.unwrap_or(Value::Nil);
+        for (name, document) in OF_LOCKS.into_iter().filter(|_| all["LockEnabled"].as_bool() == Some(true)) {
+            documents.entry(name).or_insert_with(|| document.to_owned());
+        }
+        let quota: serde_json::Value =
+            serde_json::from_slice(all["QuotaConfigJSON"].as_slice().unwrap_or_default()).unwrap_or_default();
+        // A FIFO quota deleted old objects, and refused nothing.
+        let mut sizes = ["size", "quota"].into_iter().filter_map(|name| quota[name].as_u64());
+        Ok(Settings { documents, quota_bytes: sizes.find(|bytes| *bytes > 0 && quota["quotatype"] != "fifo") })
+    }
+}
+
+/// Returns the arguments that named the pools in `pool.bin`, without those that were emptied.
+pub fn pools_in_use(file: &[u8]) -> Option<Vec<String>> {
+    let all = map_in(file)?;
+    let in_use = all["pls"].as_array()?.iter().filter(|pool| pool["dec"]["cmp"].as_bool() != Some(true));
+    Some(in_use.map(|pool| pool["cl"].as_str().unwrap_or("?").to_owned()).collect())
+}
+
+fn map_in(file: &[u8]) -> Option<Value> {
+    xl_meta::value(&mut file.get(4..)?).ok().filter(Value::is_map)
+}

@@ -1,0 +1,276 @@
+//! Against disks that two releases of MinIO have written (`fixtures/make.py`), and what they served.
+
+use std::fs;
+use std::path::Path;
+
+use md5::{Digest, Md5};
+use tempfile::TempDir;
+
+use super::*;
+
+const RELEASES: [&[u8]; 2] = [include_bytes!("fixtures/2025.zip"), include_bytes!("fixtures/2023.zip")];
+const ALL: [&str; 4] = ["d1", "d2", "d3", "d4"];
+
+struct Disks(TempDir);
+
+impl Disks {
+    fn of(zip: &[u8]) -> Self {
+        let (disks, archive) = (Self(TempDir::new().unwrap()), rawzip::ZipArchive::from_slice(zip).unwrap());
+        let mut entries = archive.entries();
+        while let Some(entry) = entries.next_entry().unwrap() {
+            let name = String::from_utf8(entry.file_path().as_ref().to_vec()).unwrap();
+            if name.ends_with('/') {
+                fs::create_dir_all(disks.path(&name)).unwrap();
+            } else {
+                let packed = archive.get_entry(entry.wayfinder()).unwrap().data();
+                disks.write(&name, miniz_oxide::inflate::decompress_to_vec(packed).unwrap());
+            }
+        }
+        disks
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
+        fs::create_dir_all(self.path(name).parent().unwrap()).unwrap();
+        fs::write(self.path(name), bytes).unwrap();
+    }
+
+    fn paths(&self, names: &[&str]) -> Vec<PathBuf> {
+        names.iter().map(|name| self.path(name)).collect()
+    }
+
+    fn open(&self, names: &[&str]) -> Data {
+        let key = format!("kiln:{}=", "A".repeat(43));
+        Data::open(&self.paths(names), Secrets::new("minio", "minio-secret", Some(&key)).unwrap()).unwrap()
+    }
+
+    fn served(&self) -> String {
+        fs::read_to_string(self.path("served")).unwrap()
+    }
+
+    /// The file with the first part of `jars/blocks`.
+    fn shard(&self, disk: &str) -> PathBuf {
+        let entries = fs::read_dir(self.path(disk).join("jars/blocks")).unwrap();
+        entries.map(|entry| entry.unwrap().path().join("part.1")).find(|path| path.exists()).unwrap()
+    }
+}
+
+fn flip(path: &Path, at: usize) {
+    let mut bytes = fs::read(path).unwrap();
+    bytes[at] ^= 1;
+    fs::write(path, bytes).unwrap();
+}
+
+fn latest(data: &Data, key: &str) -> Version {
+    data.versions("jars", key).unwrap().pop().unwrap()
+}
+
+fn bytes_of(version: &Version) -> Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    version.object()?.read(0..version.bytes).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+fn why_not(data: &Data, key: &str) -> String {
+    format!("{:#}", bytes_of(&latest(data, key)).unwrap_err())
+}
+
+/// In the form of the file `served`.
+fn contents(data: &Data) -> String {
+    let mut text = String::new();
+    for bucket in data.buckets() {
+        for Key { name, versions } in data.keys(bucket).map(Result::unwrap) {
+            for version in versions.unwrap() {
+                let what = match &version.state {
+                    State::Object(object) => {
+                        format!("{} {}", object.etag, hex::encode(Md5::digest(bytes_of(&version).unwrap())))
+                    }
+                    State::Marker => "marker".into(),
+                    State::Unreadable(_) => "unreadable".into(),
+                    State::Leftover(_) => continue,
+                };
+                text += &format!("{bucket}/{name} {} {} {what}\n", version.id, version.modified_ns / 1_000_000);
+            }
+        }
+    }
+    text
+}
+
+#[test]
+fn it_reads_what_minio_served_from_half_of_the_disks() {
+    for disks in RELEASES.map(Disks::of) {
+        assert_eq!(contents(&disks.open(&["d4", "lost", "d1"])), disks.served());
+    }
+}
+
+#[test]
+fn any_two_shards_give_the_object_and_its_ranges() {
+    let disks = Disks::of(RELEASES[0]);
+    let expected: Vec<u8> = (1_048_000..1_049_000_u32).map(|at| (at % 251) as u8).collect();
+    for (at, first) in ALL.iter().enumerate() {
+        for second in &ALL[..at] {
+            let (version, mut read) = (latest(&disks.open(&[first, second]), "blocks"), Vec::new());
+            version.object().unwrap().read(1_048_000..1_049_000).read_to_end(&mut read).unwrap();
+            assert_eq!(read, expected, "{first} {second}");
+        }
+    }
+    let (version, mut read) = (latest(&disks.open(&ALL), "sse-s3.log"), Vec::new());
+    assert_eq!(version.object().unwrap().parts().collect::<Vec<_>>(), [0..5 << 20, 5 << 20..(5 << 20) + 5000]);
+    version.object().unwrap().read((5 << 20) + 7..(5 << 20) + 9).read_to_end(&mut read).unwrap();
+    assert_eq!(read, [7, 8]);
+}
+
+#[test]
+fn a_disk_that_missed_changes_is_outvoted() {
+    let disks = Disks::of(RELEASES[0]);
+    let data = disks.open(&["stale", "d2", "d3", "d4"]);
+    assert_eq!(contents(&data), disks.served());
+    assert_eq!(data.buckets(), ["history", "jars"]);
+    assert!(data.warnings()[0].starts_with("the folder gone is left out"));
+    assert_eq!(latest(&data, "tagged").object().unwrap().headers["x-amz-tagging"], b"a=new");
+    assert!(matches!(latest(&data, "deleted").state, State::Leftover(_)));
+    // The newer write may have been acknowledged, so the older one must not pass for the object.
+    assert_eq!(why_not(&disks.open(&["stale", "d2"]), "replaced"), "only 1 disks have it, and it needs 2");
+}
+
+#[test]
+fn damage_is_repaired_block_by_block_or_else_named() {
+    let disks = Disks::of(RELEASES[0]);
+    let (data, second_block) = (disks.open(&ALL), (1 << 19) + 100);
+    let intact = bytes_of(&latest(&data, "blocks")).unwrap();
+    for (disk, at) in ALL.into_iter().zip([100, 100, second_block, second_block]) {
+        flip(&disks.shard(disk), at);
+    }
+    assert!(bytes_of(&latest(&data, "blocks")).unwrap() == intact);
+    flip(&disks.shard("d1"), second_block);
+    assert_eq!(why_not(&data, "blocks"), "part 1 is damaged at byte 1048576: 1 of 2 needed shards are intact");
+
+    ALL[..2].iter().for_each(|disk| flip(&disks.path(disk).join("jars/dir0/xl.meta"), 60));
+    assert_eq!(bytes_of(&latest(&data, "dir0")).unwrap(), b"dir0");
+    flip(&disks.path("d3/jars/dir0/xl.meta"), 60);
+    let key = data.keys("jars").flatten().find(|key| key.name == "dir0").unwrap();
+    assert_eq!(format!("{:#}", key.versions.unwrap_err()), "its xl.meta cannot be read: its checksum is wrong");
+}
+
+#[test]
+fn metadata_that_is_wrong_despite_its_checksum_does_not_panic() {
+    let disks = Disks::of(RELEASES[0]);
+    let (data, intact) = (disks.open(&ALL[..2]), fs::read(disks.path("d1/jars/sse-kms <&>é/xl.meta")).unwrap());
+    let end = 13 + u32::from_be_bytes(intact[9..13].try_into().unwrap()) as usize;
+    for (at, byte) in (0..intact.len()).flat_map(|at| [(at, 0), (at, 0xdd)]) {
+        let mut changed = intact.clone();
+        changed[at] = byte;
+        let checksum = xxhash_rust::xxh64::xxh64(&changed[13..end], 0) as u32;
+        changed[end + 1..end + 5].copy_from_slice(&checksum.to_be_bytes());
+        ALL[..2].iter().for_each(|disk| disks.write(&format!("{disk}/jars/sse-kms <&>é/xl.meta"), &changed));
+        data.versions("jars", "sse-kms <&>é").iter().flatten().for_each(|version| drop(bytes_of(version)));
+    }
+}
+
+/// No release of 2021 is at hand, so a newer file is rewritten: the versions are one list, without summaries.
+#[test]
+fn the_older_form_of_xl_meta_is_read() {
+    let disks = Disks::of(RELEASES[0]);
+    for name in ALL.map(|disk| format!("{disk}/history/k/xl.meta")) {
+        let file = fs::read(disks.path(&name)).unwrap();
+        let end = 13 + u32::from_be_bytes(file[9..13].try_into().unwrap()) as usize;
+        let (mut rest, mut list) = (&file[16..end], b"\x81\xa8Versions\x93".to_vec());
+        for _ in 0..3 {
+            xl_meta::value(&mut rest).unwrap();
+            list.extend(xl_meta::value(&mut rest).unwrap().as_slice().unwrap());
+        }
+        let [length, checksum] = [list.len() as u32, xxhash_rust::xxh64::xxh64(&list, 0) as u32].map(u32::to_be_bytes);
+        disks
+            .write(&name, [b"XL2 \x01\0\x02\0\xc6", &length[..], &list, b"\xce", &checksum, &file[end + 5..]].concat());
+    }
+    let of_history = |text: String| text.lines().take(3).map(str::to_owned).collect::<Vec<_>>();
+    assert_eq!(of_history(contents(&disks.open(&ALL))), of_history(disks.served()));
+}
+
+#[test]
+fn what_cannot_be_read_is_named() {
+    let disks = Disks::of(RELEASES[0]);
+    let data = Data::open(&disks.paths(&ALL), Secrets::default()).unwrap();
+    for (key, why) in [("sse-c", "SSE-C"), ("tiered", "tier COLD"), ("sse-s3.log", "KMS key `kiln`")] {
+        assert!(why_not(&data, key).contains(why), "{key}");
+    }
+    assert!(format!("{:#}", data.iam().err().unwrap()).contains("MINIO_KMS_SECRET_KEY"));
+    ALL.iter().for_each(|disk| disks.write(&format!("{disk}/jars/old/xl.json"), "{}"));
+    assert!(data.keys("jars").flatten().any(|key| key.name == "old" && key.versions.is_err()));
+
+    let refusal = |paths: &[PathBuf]| Data::open(paths, Secrets::default()).err().unwrap().to_string();
+    assert!(refusal(&disks.paths(&["d1"])).contains("lacks 3 of its 4 disks"));
+    assert!(refusal(&disks.paths(&["d1", "stale"])).contains("the same disk"));
+    let other = Disks::of(RELEASES[1]);
+    assert!(refusal(&[disks.paths(&ALL), other.paths(&ALL)].concat()).contains("different MinIOs"));
+}
+
+#[test]
+fn the_survey_counts_bytes_as_clients_read_them() {
+    let disks = Disks::of(RELEASES[0]);
+    assert_eq!(survey(&disks.paths(&["lost"])).unwrap(), None);
+    let size = survey(&disks.paths(&ALL)).unwrap().unwrap();
+    assert_eq!((size.buckets, size.versions, size.bytes >> 20), (2, disks.served().lines().count() as u64, 6));
+}
+
+#[test]
+fn a_large_folder_is_read_in_batches() {
+    let disks = Disks::of(RELEASES[0]);
+    let names = |batch_max| {
+        let mut walk = Walk::new(disks.open(&ALL).layout, "jars");
+        walk.batch_max = batch_max;
+        let name = |(walk::Found::Key(name) | walk::Found::NoText(name))| name;
+        walk.map(Result::unwrap).map(name).collect::<Vec<_>>()
+    };
+    assert_eq!(names(2), names(1000));
+    assert!(names(2).is_sorted());
+}
+
+#[test]
+fn settings_and_users_are_read() {
+    for disks in RELEASES.map(Disks::of) {
+        let data = disks.open(&ALL);
+        let (jars, history) = (data.settings("jars").unwrap(), data.settings("history").unwrap());
+        assert_eq!((jars.quota_bytes, history.quota_bytes), (Some(1 << 30), None));
+        assert!(jars.documents["lifecycle"].ends_with("</Rule></LifecycleConfiguration>"));
+        assert_eq!(history.documents.into_keys().collect::<Vec<_>>(), ["object-lock", "versioning"]);
+        let iam = data.iam().unwrap();
+        let users: Vec<_> =
+            iam.users.iter().map(|(name, user)| (&**name, &*user.secret_key, user.is_enabled)).collect();
+        assert_eq!(users, [("ann", "ann-secret", true), ("ben", "ben-secret", false)]);
+        assert_eq!(iam.groups["potters"].members, ["ann"]);
+        assert_eq!([&iam.policies_of_users["ann"], &iam.policies_of_groups["potters"]], ["home", "readonly"]);
+        let account = &iam.service_accounts["of-root"];
+        assert_eq!((&*account.parent, &account.policy), ("minio", &iam.policies["home"]));
+    }
+}
+
+#[test]
+fn plain_files_are_read_with_users_that_the_root_credentials_encrypted() {
+    let disks = Disks(TempDir::new().unwrap());
+    disks.write("d/.minio.sys/format.json", r#"{"version":"1","format":"fs","fs":{"version":"2"}}"#);
+    disks.write("d/jars/a/parts", "abcde");
+    let notes = r#"{"meta":{"etag":"e-2","X-Amz-Meta-A":"b"},"parts":[{"number":1,"size":3},{"number":2,"size":2}]}"#;
+    disks.write("d/.minio.sys/buckets/jars/a/parts/fs.json", notes);
+    disks.write("d/jars/a.html", "by hand");
+    disks.write("d/.minio.sys/buckets/jars/policy.json", "{}");
+    fs::create_dir(disks.path("d/jars/empty")).unwrap();
+    // By the `encrypt` of minio-py.
+    let sealed = "bb518db0d8fe779c59349a07d1afe9382ee2d56060082060b31b5b0e94b3f9c900b43b75925f5e60a8759cdd855215fd\
+        fc98e98f75fcd6a8706e644a5fc0f7bf854aa6191f773f92caa73387b3f253666b0e95af510a099a977150a206e1456b\
+        4bdbd6d59a1f7635576e934fcf50b858aa80aa47a4053c2f";
+    disks.write("d/.minio.sys/config/iam/users/ann/identity.json", hex::decode(sealed).unwrap());
+
+    let data = disks.open(&["d"]);
+    assert_eq!(data.keys("jars").map(|key| key.unwrap().name).collect::<Vec<_>>(), ["a.html", "a/parts", "empty/"]);
+    let (parts, by_hand) = (latest(&data, "a/parts"), latest(&data, "a.html"));
+    let object = parts.object().unwrap();
+    assert_eq!((&*object.etag, object.parts().collect::<Vec<_>>()), ("e-2", vec![0..3, 3..5]));
+    assert_eq!((bytes_of(&parts).unwrap(), &*object.headers["x-amz-meta-a"]), (b"abcde".to_vec(), &b"b"[..]));
+    assert_eq!(by_hand.object().unwrap().headers["content-type"], b"text/html");
+    assert_eq!(data.settings("jars").unwrap().documents["policy"], "{}");
+    assert_eq!(data.iam().unwrap().users["ann"].secret_key, "ann-secret");
+}

@@ -1,0 +1,132 @@
+//! The names below a folder on all disks, in the order of S3 keys. Whether a name is a key, its metadata tells.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context, Result, anyhow};
+
+use crate::disks::{Layout, unless_absent};
+
+/// Ends the name of the folder of a key that ends with a slash.
+pub const SLASH: &str = "__XLDIR__";
+/// A folder with more names is read several times.
+const BATCH_MAX: usize = 200_000;
+
+/// With the path below the bucket.
+pub enum Found {
+    Key(String),
+    /// The name is not UTF-8.
+    NoText(String),
+}
+
+/// The key `a/` comes before the contents of the folder `a/`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Kind {
+    Key,
+    NoText,
+    Folder,
+}
+
+type Name = (String, Kind);
+
+pub struct Walk {
+    layout: Arc<Layout>,
+    top: String,
+    /// From the top to the current one. The longest path of the system limits them.
+    folders: Vec<Folder>,
+    pub batch_max: usize,
+}
+
+#[derive(Default)]
+struct Folder {
+    /// Empty, or ends with a slash.
+    prefix: String,
+    batch: BTreeSet<Name>,
+    /// The last name that was taken.
+    taken: Option<Name>,
+    /// No names follow the batch.
+    is_read: bool,
+}
+
+impl Walk {
+    pub fn new(layout: Arc<Layout>, top: &str) -> Self {
+        Self { layout, top: top.to_owned(), folders: vec![Folder::default()], batch_max: BATCH_MAX }
+    }
+
+    fn step(&mut self) -> Result<Option<Found>> {
+        while let Some(mut folder) = self.folders.pop() {
+            if folder.batch.is_empty() && !folder.is_read {
+                self.read(&mut folder).with_context(|| format!("cannot list {}/{}", self.top, folder.prefix))?;
+            }
+            let Some((name, kind)) = folder.batch.pop_first() else {
+                // Among plain files, an empty folder is an object.
+                if self.layout.is_plain && folder.taken.is_none() && !folder.prefix.is_empty() {
+                    return Ok(Some(Found::Key(folder.prefix)));
+                }
+                continue;
+            };
+            let path = format!("{}{name}", folder.prefix);
+            folder.taken = Some((name, kind));
+            self.folders.push(folder);
+            match kind {
+                Kind::Key => return Ok(Some(Found::Key(path))),
+                Kind::NoText => return Ok(Some(Found::NoText(path))),
+                Kind::Folder => self.folders.push(Folder { prefix: path, ..Folder::default() }),
+            }
+        }
+        Ok(None)
+    }
+
+    fn read(&self, folder: &mut Folder) -> Result<()> {
+        folder.is_read = true;
+        for set in &self.layout.sets {
+            let mut failed = 0;
+            for disk in &set.disks {
+                if let Err(error) = self.add(&disk.root.join(&self.top).join(&folder.prefix), folder) {
+                    failed += 1;
+                    if !set.can_do_without(failed) {
+                        return Err(anyhow!("{}: {error}", disk.root.display()));
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn add(&self, path: &Path, folder: &mut Folder) -> io::Result<()> {
+        for entry in unless_absent(fs::read_dir(path))?.into_iter().flatten() {
+            let entry = entry?;
+            let kind = entry.file_type()?;
+            let is_folder = kind.is_dir() || kind.is_symlink() && entry.path().is_dir();
+            if !is_folder && !self.layout.is_plain {
+                continue;
+            }
+            let names = match entry.file_name().into_string() {
+                Err(name) => vec![(name.to_string_lossy().into_owned(), Kind::NoText)],
+                Ok(name) if !is_folder => vec![(name, Kind::Key)],
+                Ok(name) if self.layout.is_plain => vec![(name + "/", Kind::Folder)],
+                Ok(name) => match name.strip_suffix(SLASH) {
+                    Some(name) => vec![(format!("{name}/"), Kind::Key)],
+                    None => vec![(format!("{name}/"), Kind::Folder), (name, Kind::Key)],
+                },
+            };
+            folder.batch.extend(names.into_iter().filter(|name| Some(name) > folder.taken.as_ref()));
+            while folder.batch.len() > self.batch_max {
+                folder.batch.pop_last();
+                folder.is_read = false;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Iterator for Walk {
+    type Item = Result<Found>;
+
+    fn next(&mut self) -> Option<Result<Found>> {
+        self.step().transpose()
+    }
+}

@@ -1,0 +1,168 @@
+//! `xl.meta`: what one disk knows of the versions of a key.
+//! The file is `XL2 `, two format numbers, the versions in MessagePack, their checksum, and the shards of small objects.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{BufReader, Read, Seek};
+use std::path::Path;
+
+use anyhow::{Context, Result, bail, ensure};
+use rmp::decode::{read_bin_len, read_int, read_map_len, read_str_len};
+use rmpv::Value;
+
+use crate::disks::unless_absent;
+use crate::erasure::{Code, Place};
+use crate::version::{Fields, NULL, Part};
+
+const VERSIONS_BYTES_MAX: u64 = 64 << 20;
+/// Of MessagePack values. A level counts several times.
+const DEPTH_MAX: usize = 32;
+/// MinIO's blocks have 1 MiB, and had 10 MiB.
+const BLOCK_BYTES_MAX: u64 = 16 << 20;
+
+/// What all disks that have the same write agree on.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Write {
+    pub modified_ns: u64,
+    pub id: String,
+    pub kind: Kind,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    Marker,
+    Object {
+        folder: String,
+        code: Code,
+        parts: Vec<Part>,
+    },
+    /// It was taken over from an `xl.json`.
+    Legacy,
+}
+
+pub struct Record {
+    pub write: Write,
+    /// Tags and locks among them change later.
+    pub fields: Fields,
+    /// The number of this disk's shard, from 0, and where it is.
+    pub shard: Option<(u8, Place)>,
+}
+
+/// Reads the file in the folder of a key. `None`: there is none.
+pub fn read(folder: &Path) -> Result<Option<Vec<Record>>> {
+    let path = folder.join("xl.meta");
+    let Some(file) = unless_absent(File::open(&path))? else {
+        ensure!(!folder.join("xl.json").is_file(), "it has the format of before 2020 (xl.json): import it over S3");
+        return Ok(None);
+    };
+    // A key may end with this name.
+    if file.metadata()?.is_dir() {
+        return Ok(None);
+    }
+    parse(&mut BufReader::new(file), folder, &path).map(Some).context("its xl.meta cannot be read")
+}
+
+fn parse(file: &mut BufReader<File>, folder: &Path, path: &Path) -> Result<Vec<Record>> {
+    let mut head = [0; 8];
+    file.read_exact(&mut head)?;
+    let minor = match &head {
+        b"XL2 1   " => 0,
+        [b'X', b'L', b'2', b' ', 1, 0, minor @ 1..=3, 0] => *minor,
+        _ => bail!("its format is unknown"),
+    };
+    let length = if minor == 0 { VERSIONS_BYTES_MAX } else { read_bin_len(file)?.into() };
+    ensure!(length <= VERSIONS_BYTES_MAX, "it is too large");
+    let mut bytes = Vec::new();
+    file.take(length).read_to_end(&mut bytes)?;
+    if minor >= 2 {
+        let checksum: u32 = read_int(file)?;
+        ensure!(checksum == xxhash_rust::xxh64::xxh64(&bytes, 0) as u32, "its checksum is wrong");
+    }
+    // Damage there only costs this disk's shards, and those have checksums of their own.
+    let mut inline = BTreeMap::new();
+    let _ = find_inline(file, &mut inline);
+    let place = |id: &str, data: &str| match inline.get(id).or_else(|| inline.get(data)) {
+        Some(offset) => Place::Inline(path.to_owned(), *offset),
+        None => Place::Parts(folder.join(data)),
+    };
+    let rest = &mut bytes.as_slice();
+    if minor < 3 {
+        let all = value(rest)?;
+        return all["Versions"].as_array().into_iter().flatten().map(|version| record(version, place)).collect();
+    }
+    let [_header_format, format, count]: [u64; 3] = [read_int(rest)?, read_int(rest)?, read_int(rest)?];
+    ensure!(format <= 3, "its format is unknown");
+    let next = |_| {
+        let (_summary, version) = (value(rest)?, value(rest)?);
+        record(&value(&mut version.as_slice().context("a version is missing")?)?, place)
+    };
+    (0..count).map(next).collect()
+}
+
+/// Notes the offset of each version's shard, without reading it.
+fn find_inline(file: &mut BufReader<File>, offsets: &mut BTreeMap<String, u64>) -> Result<()> {
+    let mut format = [0];
+    file.read_exact(&mut format)?;
+    ensure!(format == [1]);
+    for _ in 0..read_map_len(file)?.min(1 << 20) {
+        let (length, mut id) = (read_str_len(file)?, String::new());
+        ensure!(length <= 36);
+        file.take(length.into()).read_to_string(&mut id)?;
+        let length = read_bin_len(file)?;
+        // An empty entry stands for nothing.
+        if length > 0 {
+            offsets.insert(id, file.stream_position()?);
+        }
+        file.seek_relative(length.into())?;
+    }
+    Ok(())
+}
+
+pub fn value(bytes: &mut &[u8]) -> Result<Value> {
+    Ok(rmpv::decode::read_value_with_max_depth(bytes, DEPTH_MAX)?)
+}
+
+fn record(version: &Value, place: impl Fn(&str, &str) -> Place) -> Result<Record> {
+    let (of, is_object) = match version["Type"].as_u64() {
+        Some(1) => (&version["V2Obj"], true),
+        Some(2) => (&version["DelObj"], false),
+        Some(3) => {
+            let write = Write { modified_ns: 0, id: NULL.to_owned(), kind: Kind::Legacy };
+            return Ok(Record { write, fields: Fields::new(), shard: None });
+        }
+        _ => bail!("a version is of an unknown kind"),
+    };
+    let number = |name: &str| of[name].as_u64().with_context(|| format!("a version has no {name}"));
+    let (id, modified_ns) = (uuid(&of["ID"])?, of["MTime"].as_u64().unwrap_or(0));
+    let pairs = ["MetaUsr", "MetaSys"].into_iter().filter_map(|name| of[name].as_map()).flatten();
+    let field = |(name, value): &(Value, Value)| {
+        Some((name.as_str()?.to_ascii_lowercase(), value.as_slice().unwrap_or_default().to_vec()))
+    };
+    let fields = pairs.filter_map(field).collect();
+    if !is_object {
+        return Ok(Record { write: Write { modified_ns, id, kind: Kind::Marker }, fields, shard: None });
+    }
+    ensure!((number("EcAlgo")?, number("CSumAlgo")?) == (1, 1), "its erasure code or checksum is unknown");
+    let (data, parity): (u8, u8) = (number("EcM")?.try_into()?, number("EcN")?.try_into()?);
+    let (block_bytes, index) = (number("EcBSize")?, u8::try_from(number("EcIndex")?)?);
+    let is_sound = data > 0 && data.checked_add(parity).is_some_and(|all| (1..=all).contains(&index));
+    ensure!(is_sound && (1..=BLOCK_BYTES_MAX).contains(&block_bytes), "its erasure code is impossible");
+    let part = |(at, number): (usize, &Value)| {
+        let stored_bytes = of["PartSizes"][at].as_u64()?;
+        Some(Part { number: number.as_u64()?, stored_bytes, bytes: of["PartASizes"][at].as_u64() })
+    };
+    let parts: Option<Vec<_>> = of["PartNums"].as_array().into_iter().flatten().enumerate().map(part).collect();
+    let parts = parts.context("a part has no size")?;
+    let stored_bytes = parts.iter().try_fold(0_u64, |sum, part| sum.checked_add(part.stored_bytes));
+    ensure!(stored_bytes == Some(number("Size")?), "its parts do not add up to its size");
+    let folder = uuid(&of["DDir"])?;
+    let shard = Some((index - 1, place(&id, &folder)));
+    let kind = Kind::Object { folder, code: Code { data, parity, block_bytes }, parts };
+    Ok(Record { write: Write { modified_ns, id, kind }, fields, shard })
+}
+
+fn uuid(value: &Value) -> Result<String> {
+    let bytes: [u8; 16] = value.as_slice().and_then(|bytes| bytes.try_into().ok()).context("an id is no UUID")?;
+    let groups = [0..4, 4..6, 6..8, 8..10, 10..16].map(|range| hex::encode(&bytes[range]));
+    Ok(if bytes == [0; 16] { NULL.to_owned() } else { groups.join("-") })
+}
