@@ -37,7 +37,7 @@ enum Noun {
     Apply(apply::ApplyArguments),
     /// List the limits on requests and bytes per second; `limit` of `user`, `key` and `bucket` sets them
     Limits,
-    /// Copy the buckets of another S3 store, with all versions; repeat it until the switch
+    /// Copy the buckets of another S3 store or of MinIO's directories, with all versions; repeat it until the switch
     Import(onggi_import::ImportArguments),
     /// Back up everything to a folder or an S3 store, and restore it into a new cluster
     #[command(subcommand)]

@@ -21,7 +21,7 @@ use onggi_base::percent::segment;
 use onggi_s3::xml::reader::{Element, parse_tree};
 use onggi_services::KeyPair;
 
-use crate::https::{Broken, Refused, causes, sign_request};
+use crate::https::{AnyBody, Broken, Refused, causes, sign_request};
 
 /// Time for a request, and the slowest transfer that gets enough.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(120);
@@ -131,7 +131,7 @@ pub struct Store {
     pub endpoint: String,
     region: String,
     pub keys: KeyPair,
-    http: Client<HttpsConnector<HttpConnector>, Either<Full<Bytes>, Incoming>>,
+    http: Client<HttpsConnector<HttpConnector>, Either<Full<Bytes>, AnyBody>>,
 }
 
 impl Store {
@@ -151,8 +151,8 @@ impl Store {
         Ok(Self { endpoint, region: region.to_owned(), keys, http })
     }
 
-    /// Sends a request once. `passed_on`: a body that is arriving from the other store.
-    pub async fn send(&self, call: Call, passed_on: Option<Incoming>) -> Result<Response<Incoming>> {
+    /// Sends a request once. `passed_on`: a body that is arriving from the source of an import.
+    pub async fn send(&self, call: Call, passed_on: Option<AnyBody>) -> Result<Response<Incoming>> {
         let head = Request::builder().method(call.method).uri(format!("{}{}", self.endpoint, call.path));
         let head = call.headers.into_iter().fold(head, |head, (name, value)| head.header(name, value));
         let (mut request, signed) = match passed_on {

@@ -12,6 +12,7 @@ use onggi_s3::owner::canonical_id;
 use onggi_s3::xml::reader::Element;
 
 use crate::listing::{Entry, Pair, pair_up};
+use crate::source::Source;
 use crate::version::Version;
 use crate::{Bucket, Import};
 
@@ -24,8 +25,7 @@ type Grants = BTreeSet<(String, &'static str, String)>;
 impl Import<'_> {
     /// `owner`: its id in the source, if that has ACLs.
     pub(super) async fn access(&self, bucket: Bucket<'_>, owner: Option<&str>) -> Result<()> {
-        let block = self.from.document(bucket.there(Method::GET).query("publicAccessBlock", "")).await;
-        let block = unless_missing(block)?.unwrap_or_default();
+        let block = self.from.document(bucket.source, "publicAccessBlock").await?.unwrap_or_default();
         let blocks: Vec<_> = BLOCKS.into_iter().filter(|name| block.text(name) == Some("true")).collect();
         if !blocks.is_empty() {
             let first: Vec<_> = BLOCKS[..2].iter().copied().filter(|name| blocks.contains(name)).collect();
@@ -55,8 +55,8 @@ impl Import<'_> {
                 pair_up(&there, &here).0.into_iter().filter(|pair| pair.entry.etag.is_some())
             {
                 let version = Version { import: self, bucket, entry, origin };
-                let outcome =
-                    self.acl(bucket, owner, &what, version.there(Method::GET), |method| version.imported(method));
+                let outcome = self
+                    .acl(bucket, owner, &what, version.original().call(Method::GET), |method| version.imported(method));
                 outcome.await.context("its ACL")?;
             }
             Ok(())
@@ -73,7 +73,8 @@ impl Import<'_> {
         there: Call,
         here: impl Fn(Method) -> Call,
     ) -> Result<()> {
-        let Some(list) = unless_missing(self.from.document(there.query("acl", "")).await)? else { return Ok(()) };
+        let Source::Store(from) = self.from else { return Ok(()) };
+        let Some(list) = unless_missing(from.document(there.query("acl", "")).await)? else { return Ok(()) };
         let mut wanted = Grants::new();
         for (permission, kind, grantee) in grants_in(&list, owner) {
             let grantee = match self.ceph.as_ref().filter(|ceph| ceph.has_user(&grantee)) {

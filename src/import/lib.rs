@@ -1,4 +1,4 @@
-//! `onggi admin import`: copies the buckets of another S3 store (docs/from-minio.md).
+//! `onggi admin import`: copies the buckets of another S3 store, or of MinIO's directories (docs/from-minio.md).
 //! Owns: the order of the steps, the settings of buckets, and what is missing or too much in a key.
 //! Invariant: it keeps no state and only reads the source, so a run can end anywhere and be repeated.
 
@@ -8,8 +8,11 @@ extern crate onggi_client;
 
 mod access;
 mod ceph;
+mod directory;
 mod listing;
+mod original;
 mod report;
+mod source;
 mod users;
 mod version;
 
@@ -25,24 +28,33 @@ use onggi_base::http::xml_writer::XmlWriter;
 use onggi_client::connection::ConnectionArguments;
 use onggi_client::https::{AdminClient, authority};
 use onggi_client::store::{Call, Store, has_code, status_of, unless_missing};
+use onggi_minio_data::{Data, Secrets, expand};
 use onggi_s3::xml::reader::{Element, parse_tree};
 use onggi_services::{KeyPair, Secret};
 
 use crate::ceph::Ceph;
+use crate::directory::{Directory, keep_readable};
 use crate::listing::{Entry, Listing, NULL, Pair, pair_up};
 use crate::report::Report;
+pub use crate::report::{Counts, Progress};
+use crate::source::Source;
 use crate::version::Version;
 
 /// Settings whose documents are passed on as they are. The first is needed before the objects.
 const SETTINGS: [&str; 5] = ["encryption", "object-lock", "tagging", "cors", "website"];
 /// Ceph answers with this to the question for a setting that it does not know.
 const LISTING: &str = "ListBucketResult";
+const JOBS: u16 = 16;
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub struct ImportArguments {
     /// S3 address of the other store, whose key is read from FROM_ACCESS_KEY and FROM_SECRET_KEY
-    #[arg(value_name = "URL")]
-    from: String,
+    #[arg(value_name = "URL", required_unless_present = "directories", conflicts_with = "directories")]
+    from: Option<String>,
+    /// Instead of a URL: the data directory of a MinIO that is stopped, like /disk{1...4}; can be repeated. Its secrets
+    /// are read from MINIO_ROOT_USER, MINIO_ROOT_PASSWORD and MINIO_KMS_SECRET_KEY
+    #[arg(long = "from-directory", value_name = "DIR")]
+    directories: Vec<String>,
     /// Region of the other store
     #[arg(long, value_name = "NAME", default_value = "us-east-1")]
     from_region: String,
@@ -74,12 +86,13 @@ pub struct ImportArguments {
     #[arg(long)]
     with_users: bool,
     /// Keys that are copied at once
-    #[arg(long, value_name = "NUMBER", default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=256))]
+    #[arg(long, value_name = "NUMBER", default_value_t = JOBS, value_parser = clap::value_parser!(u16).range(1..=256))]
     jobs: u16,
 }
 
 struct Import<'a> {
-    from: &'a Store,
+    from: Source<'a>,
+    admin: &'a AdminClient,
     /// With the key of the admin who runs the command.
     to: &'a Store,
     /// Set if the source tells the users of Ceph.
@@ -120,32 +133,75 @@ pub fn run<'a>(
     Box::pin(execute(admin, connection, arguments))
 }
 
+/// Imports all that MinIO's directories hold, with users and lifecycle rules. What cannot be imported is printed, and is
+/// among the failures of the result. After a kill, the same call goes on.
+///
+/// `to`: this cluster's S3 address, with the key of `admin`.
+#[inline(never)]
+pub fn from_directories<'a>(
+    admin: &'a AdminClient,
+    to: &'a Store,
+    data: Data,
+    progress: Progress,
+) -> LocalBoxFuture<'a, Result<Counts>> {
+    Box::pin(async move {
+        let directory = Directory { data };
+        let arguments = ImportArguments { with_lifecycle: true, with_users: true, jobs: JOBS, ..Default::default() };
+        let (from, report) = (Source::Directory(&directory), Report::telling(progress));
+        Import { from, admin, to, ceph: None, own_ca: None, arguments, report }.all().await
+    })
+}
+
 async fn execute(admin: &AdminClient, connection: &ConnectionArguments, arguments: ImportArguments) -> Result<()> {
-    let variable = |name: &str| std::env::var(name).map_err(|_| anyhow!("set {name} to the key of the other store"));
-    let keys = KeyPair { access_key: variable("FROM_ACCESS_KEY")?, secret: Secret::new(variable("FROM_SECRET_KEY")?) };
-    let from = Store::new(&arguments.from, &arguments.from_region, keys, arguments.from_ca.as_deref())?;
     let own_ca = authority(connection.ca.clone(), &connection.data_dir);
     let to = Store::new(&arguments.to, &arguments.to_region, admin.credentials.clone(), own_ca.as_deref())?;
-    ensure!(from.endpoint != to.endpoint, "{} is both stores: name this cluster with --to", to.endpoint);
-    // Another store would take the versions without their origin.
-    let owner =
-        users::Owner::of(&to).await.with_context(|| format!("--to: cannot use {} as this cluster", to.endpoint))?;
-    let ceph = Ceph::find(&from, admin).await?;
-    let import = Import { from: &from, to: &to, ceph, own_ca, arguments, report: Report::default() };
-    for name in import.bucket_names().await? {
-        import.report.settle(&name, import.bucket(&name).await)?;
-    }
-    if import.arguments.with_users {
-        let outcome = match &import.ceph {
-            Some(ceph) => ceph.import_users(&import.report).await,
-            None => users::import(&import, admin, &owner).await,
-        };
-        import.report.settle("users", outcome)?;
-    }
-    import.report.end(connection.json)
+    let (store, directory);
+    let from = match &arguments.from {
+        Some(url) => {
+            let variable =
+                |name: &str| std::env::var(name).map_err(|_| anyhow!("set {name} to the key of the other store"));
+            let keys =
+                KeyPair { access_key: variable("FROM_ACCESS_KEY")?, secret: Secret::new(variable("FROM_SECRET_KEY")?) };
+            store = Store::new(url, &arguments.from_region, keys, arguments.from_ca.as_deref())?;
+            ensure!(store.endpoint != to.endpoint, "{} is both stores: name this cluster with --to", to.endpoint);
+            Source::Store(&store)
+        }
+        None => {
+            let paths = arguments.directories.iter().map(|pattern| expand(pattern)).collect::<Result<Vec<_>>>()?;
+            directory = Directory { data: Data::open(&paths.concat(), Secrets::from_environment()?)? };
+            Source::Directory(&directory)
+        }
+    };
+    let import = Import { from, admin, to: &to, ceph: None, own_ca, arguments, report: Report::default() };
+    import.all().await?.print(connection.json)
 }
 
 impl Import<'_> {
+    async fn all(mut self) -> Result<Counts> {
+        let (admin, to) = (self.admin, self.to);
+        // Another store would take the versions without their origin.
+        let owner =
+            users::Owner::of(to).await.with_context(|| format!("--to: cannot use {} as this cluster", to.endpoint))?;
+        match self.from {
+            Source::Store(store) => self.ceph = Ceph::find(store, admin).await?,
+            Source::Directory(directory) => {
+                directory.data.warnings().iter().for_each(|warning| self.report.note("disks", warning));
+                self.report.settle("the KMS key", directory.create_named_key(admin).await)?;
+            }
+        }
+        for name in self.bucket_names().await? {
+            self.report.settle(&name, self.bucket(&name).await)?;
+        }
+        if self.arguments.with_users {
+            let outcome = match &self.ceph {
+                Some(ceph) => ceph.import_users(&self.report).await,
+                None => users::import(&self, admin, &owner).await,
+            };
+            self.report.settle("users", outcome)?;
+        }
+        Ok(self.report.end())
+    }
+
     async fn bucket_names(&self) -> Result<Vec<String>> {
         if !self.arguments.buckets.is_empty() {
             return Ok(self.arguments.buckets.clone());
@@ -153,13 +209,21 @@ impl Import<'_> {
         if let Some(ceph) = &self.ceph {
             return ceph.buckets().await.context("cannot list the buckets");
         }
-        let listed = self.from.document(Call::new(Method::GET, "/")).await.context("cannot list the buckets")?;
-        let buckets = listed.children("Buckets").flat_map(|buckets| buckets.children("Bucket"));
-        Ok(buckets.filter_map(|bucket| bucket.text("Name")).map(str::to_owned).collect())
+        self.from.buckets().await.context("cannot list the buckets")
     }
 
     async fn bucket(&self, source: &str) -> Result<()> {
-        let acl = match self.from.document(Call::bucket(Method::GET, source).query("acl", "")).await {
+        let from = match self.from {
+            Source::Store(store) => store,
+            Source::Directory(directory) => {
+                let failed_before = self.report.failed();
+                self.copy(source, source, self.to, None).await?;
+                // It might refuse what is still to come.
+                let is_complete = self.report.failed() == failed_before;
+                return if is_complete { directory.copy_quota(self.admin, source).await } else { Ok(()) };
+            }
+        };
+        let acl = match from.document(Call::bucket(Method::GET, source).query("acl", "")).await {
             // A key that may only read the objects is enough for them.
             Err(error) if status_of(&error) == Some(403) && self.ceph.is_none() && !self.arguments.with_acls => None,
             acl => unless_missing(acl)?,
@@ -176,10 +240,9 @@ impl Import<'_> {
 
     /// `owner`: its id in the source, if that has ACLs.
     async fn copy(&self, source: &str, name: &str, to: &Store, owner: Option<&str>) -> Result<()> {
-        let get = |setting| Call::bucket(Method::GET, source).query(setting, "");
-        let versioning = self.from.document(get("versioning")).await?;
+        let versioning = self.from.versioning(source).await?;
         let status = versioning.text("Status").filter(|status| !status.is_empty());
-        let lock = unless_missing(self.from.document(get("object-lock")).await)?;
+        let lock = self.from.document(source, "object-lock").await?;
         let has_locks = lock.is_some_and(|lock| lock.text("ObjectLockEnabled") == Some("Enabled"));
         let bucket = Bucket { source, name, to, has_versions: status.is_some(), has_locks };
         let create = bucket.here(Method::PUT).header("x-amz-bucket-object-lock-enabled", has_locks.to_string());
@@ -210,7 +273,8 @@ impl Import<'_> {
             let has_rules = |document: Element| {
                 document.name != LISTING && document.children.iter().any(|rule| !rule.children.is_empty())
             };
-            if self.from.document(get(setting)).await.is_ok_and(has_rules) && !(setting == "lifecycle" && takes_rules) {
+            let document = self.from.document(source, setting).await.ok().flatten();
+            if document.is_some_and(has_rules) && !(setting == "lifecycle" && takes_rules) {
                 self.report.note(source, note);
             }
         }
@@ -222,7 +286,7 @@ impl Import<'_> {
 
     async fn setting(&self, bucket: Bucket<'_>, setting: &str) -> Result<()> {
         let (to, call) = (bucket.to, |method| bucket.here(method).query(setting, ""));
-        let document = unless_missing(self.from.bytes(bucket.there(Method::GET).query(setting, "")).await)?;
+        let document = self.from.setting(bucket.source, setting).await?;
         let root = document.as_deref().and_then(xml_in).unwrap_or_default();
         match document.filter(|_| root.name != LISTING) {
             Some(document) => {
@@ -250,8 +314,7 @@ impl Import<'_> {
         bucket: Bucket<'_>,
         step: impl AsyncFn(&str, Vec<Entry>, Vec<Entry>) -> Result<()>,
     ) -> Result<()> {
-        let listings =
-            (Listing::new(self.from, bucket.source, bucket.has_versions), Listing::new(bucket.to, bucket.name, true));
+        let listings = (self.from.keys(bucket), Listing::new(bucket.to, bucket.name, true));
         let keys = stream::try_unfold(listings, async |(mut there, mut here)| {
             let Some(key) = there.peek().await?.into_iter().chain(here.peek().await?).min() else {
                 return anyhow::Ok(None);
@@ -270,11 +333,15 @@ impl Import<'_> {
     /// `there` and `here` are the versions of the key in the two stores, the oldest first. One that fails does not keep the
     /// others back.
     async fn key(&self, bucket: Bucket<'_>, key: &str, mut there: Vec<Entry>, here: Vec<Entry>) -> Result<()> {
+        let is_complete = keep_readable(&mut there, bucket, &self.report)?;
         let latest = there.last().filter(|latest| latest.id != NULL);
         ensure!(latest.is_none() || latest != here.last(), "both addresses lead to the same store");
-        if self.arguments.delete && !pair_up(&there, &here).1.is_empty() {
+        if let Source::Store(from) = self.from
+            && self.arguments.delete
+            && !pair_up(&there, &here).1.is_empty()
+        {
             // Nothing is deleted because a listing was in an unusual order.
-            there = Listing::new(self.from, bucket.source, bucket.has_versions).only(key).await?;
+            there = Listing::new(from, bucket.source, bucket.has_versions).only(key).await?;
         }
         let ((pairs, surplus), mut outcome) = (pair_up(&there, &here), Ok(()));
         for Pair { entry, origin, is_here, may_be_here } in pairs {
@@ -284,7 +351,7 @@ impl Import<'_> {
         // Until its successor is here, an old version may be the only one.
         outcome?;
         for entry in surplus {
-            if self.arguments.delete {
+            if self.arguments.delete && is_complete {
                 bucket.to.bytes(Call::object(Method::DELETE, bucket.name, key).query("versionId", &entry.id)).await?;
                 self.report.count(|counts| counts.deleted += 1);
             } else {

@@ -2,6 +2,7 @@
 //! Owns: the id of an imported version. Its first half is its time, and its second a hash of the id in the source.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use http::Method;
@@ -24,7 +25,9 @@ pub struct Entry {
     pub bytes: u64,
     /// Without quotes. `None`: a delete marker.
     pub etag: Option<String>,
-    is_latest: bool,
+    pub is_latest: bool,
+    /// Set if it is in a directory.
+    pub stored: Option<Arc<onggi_minio_data::Version>>,
 }
 
 pub struct Listing<'a> {
@@ -97,6 +100,7 @@ impl<'a> Listing<'a> {
                 bytes: listed.text("Size").unwrap_or("0").parse().context("a listed size")?,
                 etag: (listed.name != "DeleteMarker").then_some(etag),
                 is_latest: listed.text("IsLatest") != Some("false"),
+                stored: None,
             });
         }
         // Some stores list the delete markers of a page apart from its objects.
@@ -166,7 +170,15 @@ mod tests {
     use super::*;
 
     fn entry(id: &str, modified_ms: u64) -> Entry {
-        Entry { key: "k".into(), id: id.into(), modified_ms, bytes: 1, etag: Some("e".into()), is_latest: false }
+        Entry {
+            key: "k".into(),
+            id: id.into(),
+            modified_ms,
+            bytes: 1,
+            etag: Some("e".into()),
+            is_latest: false,
+            stored: None,
+        }
     }
 
     #[test]

@@ -25,24 +25,35 @@ pub struct Counts {
     pub access_keys: u64,
     /// Access control lists that were set.
     pub acls: u64,
-    failed: u64,
-    failures: Vec<String>,
-    notes: Vec<String>,
+    pub failed: u64,
+    pub failures: Vec<String>,
+    pub notes: Vec<String>,
     #[serde(skip)]
     unreached: u32,
 }
+
+/// Is called after each version.
+pub type Progress = Box<dyn Fn(&Counts) + Send + Sync>;
 
 #[derive(Default)]
 pub struct Report {
     counts: Mutex<Counts>,
     line: Mutex<Line>,
+    /// Instead of the line.
+    progress: Option<Progress>,
 }
 
 impl Report {
+    pub fn telling(progress: Progress) -> Self {
+        Self { progress: Some(progress), ..Self::default() }
+    }
+
     pub fn count(&self, change: impl FnOnce(&mut Counts)) {
         let (mut counts, mut line) = (self.counts.lock(), self.line.lock());
         change(&mut counts);
-        if line.is_in_place() {
+        if let Some(progress) = &self.progress {
+            progress(&counts);
+        } else if line.is_in_place() {
             line.show(counts.summary());
         }
     }
@@ -70,20 +81,23 @@ impl Report {
         Ok(())
     }
 
-    pub fn end(self, json: bool) -> Result<()> {
-        drop(self.line);
-        let counts = self.counts.into_inner();
-        match json {
-            true => output::print_json(&counts)?,
-            false => println!("{}", counts.summary()),
-        }
-        ensure!(counts.failed == 0, "{} could not be imported", counts.failed);
-        Ok(())
+    pub fn end(self) -> Counts {
+        self.counts.into_inner()
     }
 }
 
 impl Counts {
-    fn summary(&self) -> String {
+    /// Fails if anything could not be imported.
+    pub fn print(&self, json: bool) -> Result<()> {
+        match json {
+            true => output::print_json(self)?,
+            false => println!("{}", self.summary()),
+        }
+        ensure!(self.failed == 0, "{} could not be imported", self.failed);
+        Ok(())
+    }
+
+    pub fn summary(&self) -> String {
         let Self { copied, unchanged, deleted, only_here, access_keys, acls, .. } = *self;
         let others = [
             (unchanged, "were here"),

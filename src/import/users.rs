@@ -10,6 +10,7 @@ use onggi_base::http::timestamp::{parse_iso_8601, unix_seconds};
 use onggi_base::percent::segment;
 use onggi_client::https::AdminClient;
 use onggi_client::store::{Call, Store, has_code};
+use onggi_minio_data::Iam;
 use onggi_s3::xml::reader::Element;
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
@@ -17,6 +18,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::Import;
+use crate::source::Source;
 
 const FILE_BYTES_MAX: usize = 64 << 20;
 /// The description of the keys.
@@ -77,6 +79,8 @@ struct Users<'a> {
     admin: &'a AdminClient,
     owner: &'a Owner,
     export: Export,
+    /// The name of MinIO's root user.
+    root: &'a str,
     /// The keys that the owner has already.
     known: BTreeMap<String, Key>,
 }
@@ -98,15 +102,13 @@ impl Owner {
 }
 
 pub async fn import(import: &Import<'_>, admin: &AdminClient, owner: &Owner) -> Result<()> {
-    let zip = import.from.bytes(Call::new(Method::GET, "/minio/admin/v3/export-iam")).await;
-    let zip = zip.context("only MinIO and Ceph tell their users, and only to an admin")?;
-    let export = Export {
-        policies: read(&zip, "policies")?,
-        users: read(&zip, "users")?,
-        groups: read(&zip, "groups")?,
-        service_accounts: read(&zip, "svcaccts")?,
-        of_users: read(&zip, "user_mappings")?,
-        of_groups: read(&zip, "group_mappings")?,
+    let (export, root) = match import.from {
+        Source::Store(store) => (Export::of_store(store).await?, store.keys.access_key.as_str()),
+        Source::Directory(directory) => {
+            let data = directory.data.clone();
+            let iam = tokio::task::spawn_blocking(move || data.iam()).await??;
+            (Export::of_directory(iam), directory.data.secrets().root_user())
+        }
     };
     let known: Keys = admin.get(&format!("/users/{}/keys", segment(&owner.name))).await?;
     let users = Users {
@@ -114,6 +116,7 @@ pub async fn import(import: &Import<'_>, admin: &AdminClient, owner: &Owner) -> 
         admin,
         owner,
         export,
+        root,
         known: known.keys.into_iter().map(|key| (key.access_key.clone(), key)).collect(),
     };
     import.report.settle("disabled keys", users.disable_keys().await)?;
@@ -128,6 +131,42 @@ pub async fn import(import: &Import<'_>, admin: &AdminClient, owner: &Owner) -> 
         import.report.settle(&format!("access key {name}"), outcome)?;
     }
     Ok(())
+}
+
+impl Export {
+    async fn of_store(store: &Store) -> Result<Self> {
+        let zip = store.bytes(Call::new(Method::GET, "/minio/admin/v3/export-iam")).await;
+        let zip = zip.context("only MinIO and Ceph tell their users, and only to an admin")?;
+        Ok(Self {
+            policies: read(&zip, "policies")?,
+            users: read(&zip, "users")?,
+            groups: read(&zip, "groups")?,
+            service_accounts: read(&zip, "svcaccts")?,
+            of_users: read(&zip, "user_mappings")?,
+            of_groups: read(&zip, "group_mappings")?,
+        })
+    }
+
+    fn of_directory(iam: Iam) -> Self {
+        fn each<A, B>(named: BTreeMap<String, A>, convert: impl Fn(A) -> B) -> BTreeMap<String, B> {
+            named.into_iter().map(|(name, value)| (name, convert(value))).collect()
+        }
+        let status = |is_enabled: bool| String::from(if is_enabled { "enabled" } else { "off" });
+        Self {
+            policies: iam.policies,
+            users: each(iam.users, |user| User { secret_key: user.secret_key, status: status(user.is_enabled) }),
+            groups: each(iam.groups, |group| Group { status: status(group.is_enabled), members: Some(group.members) }),
+            service_accounts: each(iam.service_accounts, |account| ServiceAccount {
+                parent: account.parent,
+                secret_key: account.secret_key,
+                status: status(account.is_enabled),
+                session_policy: account.policy,
+                expiration: account.expiration,
+            }),
+            of_users: each(iam.policies_of_users, |policy| Mapping { policy }),
+            of_groups: each(iam.policies_of_groups, |policy| Mapping { policy }),
+        }
+    }
 }
 
 fn read<T: DeserializeOwned + Default>(zip: &[u8], name: &str) -> Result<T> {
@@ -227,8 +266,12 @@ impl Users<'_> {
                 bail!("a key cannot have both its own policy and its user's: make it with `key create --existing`")
             }
             Some(_) => key.iam_user = Some(account.parent.clone()),
-            None if account.parent != self.import.from.keys.access_key => {
-                bail!("it belongs to {}, who is neither a user of MinIO's own nor the one who imports", account.parent)
+            None if account.parent != self.root => {
+                bail!(
+                    "it belongs to {}, who is neither a user of MinIO's own nor its root user {}",
+                    account.parent,
+                    self.root
+                )
             }
             // As root's, it has what its policy allows.
             None => {

@@ -2,29 +2,24 @@
 //! Invariant: bytes are stored only if their MD5s give the ETag of the source, or else are read again from both stores, and
 //! removed if they differ.
 
-use std::time::SystemTime;
-
 use anyhow::{Context, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use http::{HeaderMap, Method, Response};
-use http_body_util::BodyExt;
-use hyper::body::Incoming;
+use http::{HeaderMap, Method};
 use md5::{Digest, Md5};
 use onggi_base::http::etag;
-use onggi_base::http::timestamp::{iso_8601, parse_iso_8601, unix_seconds};
+use onggi_base::http::timestamp::iso_8601;
 use onggi_base::http::xml_writer::XmlWriter;
 use onggi_base::percent::segment;
-use onggi_client::store::{Call, Store, has_code, repeated, status_of, unless_missing};
+use onggi_client::store::{Call, has_code, repeated, status_of, unless_missing};
 use onggi_cluster::metadata::object::import::Origin;
 use onggi_cluster::metadata::object::{ETag, Pairs};
 use onggi_s3::bucket::versioning::id_text;
 use onggi_s3::object::origin;
-use onggi_s3::xml::reader::Element;
-use sha2::Sha256;
 
 use crate::listing::Entry;
-use crate::{Bucket, Import, xml_in};
+use crate::original::{Lock, Opened, Original, Span, Unproven, digest, tags_in, text};
+use crate::{Bucket, Import};
 
 /// Besides the user's metadata.
 const KEPT_HEADERS: [&str; 9] = [
@@ -44,11 +39,6 @@ const RANGE_BYTES: u64 = 256 << 20;
 const PARTS_MAX: u64 = 10_000;
 const PUT_BYTES_MAX: u64 = 5 << 30;
 
-/// The bytes do not give the ETag of the source. Not every store makes it from them.
-#[derive(Debug, thiserror::Error)]
-#[error("the bytes do not have the ETag of the source")]
-struct Unproven;
-
 pub struct Version<'a> {
     pub import: &'a Import<'a>,
     pub bucket: Bucket<'a>,
@@ -57,10 +47,8 @@ pub struct Version<'a> {
 }
 
 impl Version<'_> {
-    /// Returns a request for this version in the source.
-    pub fn there(&self, method: Method) -> Call {
-        let call = Call::object(method, self.bucket.source, &self.entry.key);
-        if self.bucket.has_versions { call.query("versionId", &self.entry.id) } else { call }
+    pub fn original(&self) -> Original<'_> {
+        Original { from: self.import.from, bucket: self.bucket, entry: self.entry }
     }
 
     fn here(&self, method: Method) -> Call {
@@ -76,19 +64,9 @@ impl Version<'_> {
         Call::object(method, self.bucket.name, &self.entry.key)
     }
 
-    /// A null version may be replaced at any time.
-    fn read_there(&self, method: Method) -> Call {
-        let etag = self.entry.etag.as_deref().unwrap_or("");
-        if self.origin.is_null {
-            self.there(method).header("if-match", format!("\"{etag}\""))
-        } else {
-            self.there(method)
-        }
-    }
-
     /// `may_be_here`: with another ETag.
     pub async fn copy(&self, may_be_here: bool) -> Result<()> {
-        let (Import { from, report, .. }, to) = (self.import, self.bucket.to);
+        let (report, to) = (&self.import.report, self.bucket.to);
         if may_be_here && to.headers(self.imported(Method::HEAD)).await.is_ok() {
             return self.follow().await;
         }
@@ -96,13 +74,7 @@ impl Version<'_> {
             None => {
                 to.bytes(self.key(Method::DELETE).header(origin::HEADER, origin::to_text(self.origin))).await.map(drop)
             }
-            Some(etag) => match from.headers(self.read_there(Method::HEAD)).await {
-                Ok(head) => self.copy_object(etag, &head).await,
-                Err(error) if matches!(status_of(&error), Some(404 | 412)) => {
-                    bail!("it was deleted or replaced while it was copied: run the command again")
-                }
-                Err(error) => return Err(error.context("cannot read it (does it need a key of the client?)")),
-            },
+            Some(etag) => self.copy_object(etag, &self.original().head().await?).await,
         };
         match written {
             Ok(()) => report.count(|counts| {
@@ -136,19 +108,19 @@ impl Version<'_> {
     }
 
     async fn copy_object(&self, etag: &str, head: &HeaderMap) -> Result<()> {
-        let tags = self.tags_there().await?.unwrap_or_default();
+        let tags = self.original().tags(&self.import.report).await?.unwrap_or_default();
         let begin = |method| self.with_headers(self.key(method), head, &tags);
+        let known_parts = self.original().parts();
         let proven = match etag::parse(etag).filter(|_| text(head, "x-amz-server-side-encryption") != Some("aws:kms")) {
             Some(ETag { parts: None, md5 }) if self.entry.bytes <= PUT_BYTES_MAX => {
                 let put = begin(Method::PUT).header("content-md5", STANDARD.encode(md5));
-                self.pass_on(self.read_there(Method::GET), put, Some(self.entry.bytes)).await.map(drop)
+                self.pass_on(Span::Whole, put).await.map(drop)
             }
             Some(ETag { parts: Some(parts), md5 }) => {
-                let part = |number: u32| (self.read_there(Method::GET).query("partNumber", &number.to_string()), None);
-                let by_number = (1..=parts.min(PARTS_MAX as u32)).map(part).collect();
+                let by_number = (1..=parts.min(PARTS_MAX as u32)).map(Span::Part).collect();
                 let outcome = self.in_parts(begin(Method::POST), by_number, Some(md5)).await;
                 match likely_part_bytes(self.entry.bytes, parts) {
-                    Some(step) if outcome.as_ref().is_err_and(has_other_way) => {
+                    Some(step) if known_parts.is_none() && outcome.as_ref().is_err_and(has_other_way) => {
                         self.in_parts(begin(Method::POST), self.ranges(step), Some(md5)).await
                     }
                     _ => outcome,
@@ -160,10 +132,13 @@ impl Version<'_> {
             return proven;
         }
         let (bytes, step) = (self.entry.bytes, RANGE_BYTES.max(self.entry.bytes.div_ceil(PARTS_MAX)));
-        if bytes <= step {
-            self.pass_on(self.read_there(Method::GET), begin(Method::PUT), Some(bytes)).await?;
-        } else {
-            self.in_parts(begin(Method::POST), self.ranges(step), None).await?;
+        let is_in_directory = known_parts.is_some();
+        match known_parts.filter(|parts| parts.len() > 1) {
+            Some(parts) => {
+                self.in_parts(begin(Method::POST), parts.into_iter().map(Span::Range).collect(), None).await?
+            }
+            None if bytes <= step => self.pass_on(Span::Whole, begin(Method::PUT)).await.map(drop)?,
+            None => self.in_parts(begin(Method::POST), self.ranges(step), None).await?,
         }
         let compared = self.has_same_bytes(self.imported(Method::GET)).await;
         if !matches!(compared, Ok(true)) {
@@ -174,15 +149,17 @@ impl Version<'_> {
                 .context("cannot remove a copy that was not verified")?;
         }
         ensure!(compared?, "the source returns other bytes each time");
+        // For a plain file, this is the only sign of damage.
+        if is_in_directory && !etag.is_empty() && !head.contains_key("x-amz-server-side-encryption") {
+            let what = format!("{}/{}", self.bucket.source, self.entry.key);
+            self.import.report.note(&what, "it is copied, but its ETag could not be verified, and changes");
+        }
         Ok(())
     }
 
-    /// Returns the reads of parts that have `step` bytes, except the last one.
-    fn ranges(&self, step: u64) -> Vec<(Call, Option<u64>)> {
-        let range = |number: u64| {
-            let (first, end) = (number * step, self.entry.bytes.min((number + 1) * step));
-            (self.read_there(Method::GET).header("range", format!("bytes={first}-{}", end - 1)), Some(end - first))
-        };
+    /// Returns parts that have `step` bytes, except the last one.
+    fn ranges(&self, step: u64) -> Vec<Span> {
+        let range = |number: u64| Span::Range(number * step..self.entry.bytes.min((number + 1) * step));
         (0..self.entry.bytes.div_ceil(step)).map(range).collect()
     }
 
@@ -199,37 +176,40 @@ impl Version<'_> {
         call.header(origin::HEADER, origin::to_text(self.origin))
     }
 
-    /// Writes what `read` returns. Returns its size, and the ETag that it has here.
-    async fn pass_on(&self, read: Call, write: Call, expected_bytes: Option<u64>) -> Result<(u64, String)> {
+    /// Writes the bytes of a span. Returns their size, and the ETag that they have here.
+    async fn pass_on(&self, span: Span, write: Call) -> Result<(u64, String)> {
+        let expected_bytes = match &span {
+            Span::Whole => Some(self.entry.bytes),
+            Span::Part(_) => None,
+            Span::Range(range) => Some(range.end - range.start),
+        };
         repeated(expected_bytes.unwrap_or(self.entry.bytes).min(PUT_BYTES_MAX), async || {
-            let (head, body) = self.import.from.send(read.clone(), None).await?.into_parts();
-            let bytes: u64 = text(&head.headers, "content-length").context("the source sends no length")?.parse()?;
+            let Opened { bytes, body, failure } = self.original().open(&span).await?;
             ensure!(
                 expected_bytes.is_none_or(|expected| bytes == expected),
                 "the source sends another size than it lists"
             );
-            // A store that ignores the number of a part sends everything.
-            let is_part = head.headers.contains_key("content-range")
-                || self.entry.etag.as_ref().is_some_and(|etag| etag.ends_with("-1"));
-            ensure!(expected_bytes.is_some() || is_part, Unproven);
             let written =
-                self.bucket.to.send(write.clone().header("content-length", bytes.to_string()), Some(body)).await?;
-            Ok((bytes, text(written.headers(), "etag").unwrap_or("").to_owned()))
+                self.bucket.to.send(write.clone().header("content-length", bytes.to_string()), Some(body)).await;
+            if let Some(why) = failure.get() {
+                bail!("{why}");
+            }
+            Ok((bytes, text(written?.headers(), "etag").unwrap_or("").to_owned()))
         })
         .await
     }
 
-    /// `reads`: one for each part, with its size if that is known. `proof`: the MD5 of their MD5s.
-    async fn in_parts(&self, begin: Call, reads: Vec<(Call, Option<u64>)>, proof: Option<[u8; 16]>) -> Result<()> {
+    /// `spans`: one for each part. `proof`: the MD5 of their MD5s.
+    async fn in_parts(&self, begin: Call, spans: Vec<Span>, proof: Option<[u8; 16]>) -> Result<()> {
         let to = self.bucket.to;
         self.abort_earlier_uploads().await?;
         let begun = to.document(begin.query("uploads", "")).await?;
         let of_upload = |method| self.key(method).query("uploadId", begun.text("UploadId").unwrap_or(""));
         let upload = async {
             let (mut etags, mut md5s, mut bytes) = (Vec::new(), Md5::new(), 0);
-            for (number, (read, expected_bytes)) in (1_u32..).zip(reads) {
+            for (number, span) in (1_u32..).zip(spans) {
                 let write = of_upload(Method::PUT).query("partNumber", &number.to_string());
-                let (more, etag) = self.pass_on(read, write, expected_bytes).await?;
+                let (more, etag) = self.pass_on(span, write).await?;
                 md5s.update(etag::parse(&etag).context("a part has no ETag")?.md5);
                 etags.push((number, etag));
                 bytes += more;
@@ -269,31 +249,15 @@ impl Version<'_> {
     }
 
     async fn has_same_bytes(&self, here: Call) -> Result<bool> {
-        let digest = async |store: &Store, read: Call| {
-            repeated(self.entry.bytes, async || digest(store, store.send(read.clone(), None).await?).await).await
-        };
-        let there = digest(self.import.from, self.read_there(Method::GET));
-        let (there, here) = tokio::try_join!(there, digest(self.bucket.to, here))?;
+        let there = repeated(self.entry.bytes, async || self.original().digest().await);
+        let here = repeated(self.entry.bytes, async || digest(self.bucket.to, here.clone()).await);
+        let (there, here) = tokio::try_join!(there, here)?;
         Ok(there == here)
-    }
-
-    /// `None`: the source does not tell them.
-    async fn tags_there(&self) -> Result<Option<Pairs>> {
-        match unless_missing(self.import.from.bytes(self.there(Method::GET).query("tagging", "")).await)? {
-            // Ceph 16 cannot read the tags that it took at the beginning of an upload in parts.
-            Some(document) if document.is_empty() => {
-                let what = format!("{}/{}", self.bucket.source, self.entry.key);
-                self.import.report.note(&what, "the source cannot read its tags, which are left out");
-                Ok(None)
-            }
-            Some(document) => Ok(Some(tags_in(&xml_in(&document).context("the source sends its tags in no XML")?))),
-            None => Ok(None),
-        }
     }
 
     async fn follow_tags(&self) -> Result<()> {
         let to = self.bucket.to;
-        let Some(wanted) = self.tags_there().await? else { return Ok(()) };
+        let Some(wanted) = self.original().tags(&self.import.report).await? else { return Ok(()) };
         if wanted != tags_in(&to.document(self.here(Method::GET).query("tagging", "")).await?) {
             let write_tag = |xml: &mut XmlWriter, (name, value): &(String, String)| {
                 xml.nest("Tag", |xml| {
@@ -313,9 +277,8 @@ impl Version<'_> {
         if !self.bucket.has_locks || self.entry.etag.is_none() {
             return Ok(());
         }
-        let (Import { from, arguments, .. }, to) = (self.import, self.bucket.to);
-        let (there, here) =
-            tokio::try_join!(Lock::of(from, self.there(Method::GET)), Lock::of(to, self.here(Method::GET)))?;
+        let (arguments, original, to) = (&self.import.arguments, self.original(), self.bucket.to);
+        let (there, here) = tokio::try_join!(original.lock(), Lock::of(to, self.here(Method::GET)))?;
         if there.retention != here.retention && (arguments.delete || there.retention > here.retention) {
             let document = XmlWriter::root("Retention", |xml| {
                 if let Some((until_s, mode)) = &there.retention {
@@ -336,27 +299,6 @@ impl Version<'_> {
     }
 }
 
-struct Lock {
-    /// The end and the mode of one that still holds.
-    retention: Option<(u64, String)>,
-    is_held: bool,
-}
-
-impl Lock {
-    /// Not from the headers of the object, which leave out what the key may not see.
-    async fn of(store: &Store, version: Call) -> Result<Self> {
-        let read = async |part| match store.document(version.clone().query(part, "")).await {
-            Err(error) if has_code(&error, "NoSuchObjectLockConfiguration") => Ok(None),
-            answer => unless_missing(answer),
-        };
-        let retention = read("retention").await?.unwrap_or_default();
-        let until_s = retention.text("RetainUntilDate").and_then(parse_iso_8601);
-        let until_s = until_s.filter(|until_s| *until_s > unix_seconds(SystemTime::now()));
-        let is_held = read("legal-hold").await?.is_some_and(|hold| hold.text("Status") == Some("ON"));
-        Ok(Self { retention: until_s.zip(retention.text("Mode").map(str::to_owned)), is_held })
-    }
-}
-
 fn has_other_way(error: &anyhow::Error) -> bool {
     let codes = ["BadDigest", "EntityTooSmall", "EntityTooLarge", "InvalidPartNumber", "InvalidPart"];
     error.is::<Unproven>()
@@ -369,28 +311,4 @@ fn likely_part_bytes(bytes: u64, parts: u32) -> Option<u64> {
     let parts = Some(u64::from(parts)).filter(|parts| (2..=PARTS_MAX).contains(parts))?;
     let sizes = [8, 5, 16, 15, 64, 100, bytes.div_ceil(parts << 20).max(5)].map(|mib| mib << 20);
     sizes.into_iter().find(|size| *size <= PUT_BYTES_MAX && bytes.div_ceil(*size) == parts)
-}
-
-fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    headers.get(name)?.to_str().ok()
-}
-
-/// Returns them sorted.
-fn tags_in(document: &Element) -> Pairs {
-    let tags = document.children("TagSet").flat_map(|set| set.children("Tag"));
-    let mut tags: Pairs = tags
-        .map(|tag| {
-            ["Key", "Value"].map(|name| tag.child(name).map(|part| part.text.clone()).unwrap_or_default()).into()
-        })
-        .collect();
-    tags.sort();
-    tags
-}
-
-async fn digest(store: &Store, response: Response<Incoming>) -> Result<[u8; 32]> {
-    let (mut body, mut digest) = (response.into_body(), Sha256::new());
-    while let Some(frame) = store.in_time(body.frame()).await? {
-        digest.update(frame.map_err(|error| store.broken(&error))?.into_data().unwrap_or_default());
-    }
-    Ok(digest.finalize().into())
 }
