@@ -35,6 +35,8 @@ impl Disks {
 
     fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
         fs::create_dir_all(self.path(name).parent().unwrap()).unwrap();
+        // ext4 flushes a file that is overwritten, which is slow.
+        let _ = fs::remove_file(self.path(name));
         fs::write(self.path(name), bytes).unwrap();
     }
 
