@@ -98,11 +98,14 @@ fn free(status: &Status) -> String {
 
 fn safety(status: &Status) -> String {
     let safety = &status.safety;
-    let counted = |count: u64, what: &str| format!("{count} {what}{}", if count == 1 { "" } else { "s" });
     let mut text = match (safety.disks_may_fail, safety.hosts_may_fail) {
         (0, _) => "Does not survive the loss of a disk".to_string(),
-        (disks, 0) => format!("Survives the loss of {}", counted(disks, "disk")),
-        (disks, hosts) => format!("Survives the loss of {} or {}", counted(disks, "disk"), counted(hosts, "machine")),
+        (disks, 0) => format!("Survives the loss of {}", counted(disks, "disk", "disks")),
+        (disks, hosts) => format!(
+            "Survives the loss of {} or {}",
+            counted(disks, "disk", "disks"),
+            counted(hosts, "machine", "machines")
+        ),
     };
     if safety.disks_may_fail < safety.failures_to_tolerate {
         text.push_str(&format!(" (the aim is {})", safety.failures_to_tolerate));

@@ -82,7 +82,7 @@ impl NewBucket {
             let statement =
                 json!({"Effect": "Allow", "Principal": {"AWS": ["*"]}, "Action": self.public, "Resource": resources});
             let policy = json!({"Version": "2012-10-17", "Statement": [statement]}).to_string();
-            services.buckets.set_bucket_setting(root, &self.name, BucketSetting::Policy(policy.into())).await?;
+            services.buckets.set_bucket_setting(root, &self.name, BucketSetting::Policy(policy)).await?;
         }
         Ok(())
     }

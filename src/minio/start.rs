@@ -243,7 +243,7 @@ fn listen(
         settings.set("the arguments", "s3.plain_http", true);
         settings.set("the arguments", "web.plain_http", true);
     }
-    Ok(!has_tls && !(s3.ip().is_loopback() && console.ip().is_loopback()))
+    Ok(!has_tls && [s3, console].iter().any(|address| !address.ip().is_loopback()))
 }
 
 /// Parses `HOST:PORT`. Without a host, it stands for all addresses of IPv4 and IPv6.
