@@ -26,6 +26,7 @@ const HELPERS: [(&str, &str); 13] = [
     (SAVING_FOLDER, ""),
 ];
 
+const LOCK_BYTES_MAX: u64 = 4096;
 const TEMPORARY_ENDS: [&str; 8] = [".tmp", ".temp", "_tmp", "-tmp", ".part", ".partial", ".filepart", ".crswap"];
 const BACKUP_ENDS: [&str; 8] = ["~", ".bak", ".backup", ".old", ".orig", ".wbk", ".xlk", ".blend1"];
 
@@ -40,12 +41,12 @@ pub fn is_helper(name: &str) -> bool {
 
 /// Excel's `34429E5E`, PowerPoint's `pptA1F3`, LibreOffice's `lu4711x2ab`, and `name~RF1a2b3c` of Windows' ReplaceFile.
 fn is_of_office(stem: &str) -> bool {
-    let is_random = |rest: &str| {
+    let is_generated = |rest: &str| {
         rest.bytes().all(|byte| byte.is_ascii_alphanumeric()) && rest.bytes().any(|byte| byte.is_ascii_digit())
     };
     (stem.len() >= 7 && is_hex(stem))
         || stem.strip_prefix("ppt").is_some_and(is_hex)
-        || stem.strip_prefix("lu").is_some_and(is_random)
+        || stem.strip_prefix("lu").is_some_and(is_generated)
         || stem.rsplit_once("~rf").is_some_and(|(_, number)| is_hex(number))
 }
 
@@ -78,13 +79,36 @@ pub fn is_draft_of(name: &str, file: &str) -> bool {
     let is_derived = bare
         .strip_prefix(file.trim_start_matches('.'))
         .is_some_and(|rest| rest.starts_with(['.', '@']) && file.contains('.') || bare != name && name != file);
-    let is_random = !bare.contains('.') && (bare.starts_with("tmp") || bare.starts_with("sed") && bare.len() == 9);
-    is_temporary(&name) || is_of_excel(&name, &file) || is_derived || is_random
+    let is_generated = !bare.contains('.') && (bare.starts_with("tmp") || bare.starts_with("sed") && bare.len() == 9);
+    is_temporary(&name) || is_of_excel(&name, &file) || is_derived || is_generated
 }
 
 /// Whether a program would keep the old contents of `file` under this name while it saves.
 pub fn is_backup_of(name: &str, file: &str) -> bool {
     is_temporary(name) || is_backup(name) || is_of_excel(name, &file.to_ascii_lowercase())
+}
+
+/// Whether the name has a word that `file` lacks and no person would type: hexadecimal, or a jumble of cases and digits.
+pub fn is_random(name: &str, file: &str) -> bool {
+    let kind = |byte: u8| (byte.is_ascii_digit(), byte.is_ascii_uppercase());
+    name.split(|letter: char| !letter.is_ascii_alphanumeric()).any(|word| {
+        let changes = word.bytes().zip(word.bytes().skip(1)).filter(|(one, next)| kind(*one) != kind(*next)).count();
+        // Digits alone are often a date.
+        let is_mixed = word.contains(char::is_numeric) && word.contains(char::is_alphabetic);
+        let is_number = is_mixed && word.bytes().all(|byte| byte.is_ascii_hexdigit());
+        word.len() >= 6 && !file.contains(word) && (is_number || changes * 2 > word.len())
+    })
+}
+
+/// People keep the extension when they rename a file.
+pub fn has_other_extension(name: &str, file: &str) -> bool {
+    let extension = |name: &str| name.rsplit_once('.').map(|(_, extension)| extension.to_ascii_lowercase());
+    extension(name) != extension(file)
+}
+
+/// Whether a file is too large for the lock file that its name suggests.
+pub(crate) fn is_too_large(name: &str, bytes: u64) -> bool {
+    bytes > LOCK_BYTES_MAX && ["~$", ".~lock.", ".#"].iter().any(|begin| name.starts_with(begin))
 }
 
 /// Excel also uses eight digits without an extension.
@@ -111,5 +135,12 @@ mod tests {
             assert!(!is_draft_of(name, "a.xlsx") && !is_backup_of(name, "a.xlsx"), "{name}");
         }
         assert!(!is_backup_of("app.log.1", "app.log") && !is_backup_of("20240101", "log"));
+        for name in ["a.txt-0b9f3c1e-77aa", "x7Qp2k", "9f3c1e77.txt"] {
+            assert!(is_random(name, "a.txt"), "{name}");
+        }
+        for name in ["Report2024.txt", "IMG_1234.txt", "a.txt-20240101", "MyOldNotes.txt", "decade.txt"] {
+            assert!(!is_random(name, "a.txt"), "{name}");
+        }
+        assert!(is_too_large("~$ budget.xlsx", 20_000) && !is_too_large("~$budget.xlsx", 165));
     }
 }

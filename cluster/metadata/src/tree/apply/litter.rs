@@ -11,9 +11,10 @@ use crate::id::EntryId;
 use crate::outcome::{EntryChanged, Outcome};
 use crate::tree::apply::draft::{Found, TreeDraft};
 use crate::tree::apply::purge::purge;
+use crate::tree::apply::save::DRAFT_MS_MAX;
 use crate::tree::apply::trash::into_trash;
 use crate::tree::command::At;
-use crate::tree::helper_files::{SAVING_FOLDER, is_backup_of, is_helper, is_temporary};
+use crate::tree::helper_files::{SAVING_FOLDER, is_backup_of, is_helper, is_temporary, is_too_large};
 use crate::tree::{ChangeRecord, EntryName, EntryRecord, FormerPlace, RevisionRecord, query};
 
 /// Entries and revisions that are removed at once. Anything larger goes to the trash.
@@ -48,8 +49,9 @@ fn is_litter(tree: &TreeDraft<'_, '_>, found: &Found) -> Result<bool> {
     }
     if !record.is_folder() {
         let folders = found.route.spots();
-        // These are the temporary files of a save in another drive.
-        if folders.get(1).is_some_and(|top| top.name.starts_with(SAVING_FOLDER)) {
+        // These are the temporary files of a save in another drive. A person may have kept an older one.
+        let is_recent = tree.time_ms().saturating_sub(record.created_ms) <= DRAFT_MS_MAX;
+        if is_recent && folders.get(1).is_some_and(|top| top.name.starts_with(SAVING_FOLDER)) {
             // Neither the file nor a folder above it may have been moved here.
             for entry in folders.iter().skip(1).map(|folder| folder.id).chain([record.id]) {
                 if !query::stood(tree.bucket.draft.view(), tree.space, entry)?.is_empty() {
@@ -80,7 +82,7 @@ fn is_spare_file(
     record: &EntryRecord,
 ) -> Result<bool> {
     if was_always_helper(tree, name, record.id)? {
-        return Ok(true);
+        return Ok(!is_too_large(&name.name, record.totals().bytes));
     }
     let view = tree.bucket.draft.view();
     let Some(file) = record.file().filter(|file| file.revision_bytes == 0) else { return Ok(false) };

@@ -11,6 +11,9 @@ use crate::tree::command::At;
 use crate::tree::dav;
 use crate::tree::{EntryKind, EntryRecord, RevisionReason, RevisionRecord, query};
 
+/// The longest time between an upload and the date that belongs to it.
+const DATING_MS_MAX: u64 = 60_000;
+
 /// Makes the old contents a new revision. No bytes are copied.
 pub(crate) fn restore(tree: &mut TreeDraft<'_, '_>, entry: EntryId, rev: u64) -> Decision<Outcome> {
     let found = file(tree, entry)?;
@@ -57,17 +60,20 @@ pub(crate) fn mark(
     Ok(changed(found))
 }
 
-/// The head gets a new number, by which sync clients notice the date. The history does not grow.
+/// The history does not grow. The head gets a new number, by which sync clients notice the date, unless the date ends an
+/// upload: that device still holds the number, in an ETag.
 pub(crate) fn set_modified(tree: &mut TreeDraft<'_, '_>, entry: EntryId, rev: u64, time_ms: u64) -> Decision<Outcome> {
     let mut found = file(tree, entry)?;
     let mut revision = tree.stored_revision(&found.record, rev)?.ok_or(Refusal::NoSuchRevision)?;
+    let ends_upload =
+        revision.author == tree.author && tree.time_ms().saturating_sub(revision.modified_ms) <= DATING_MS_MAX;
     if revision.client_modified_ms.replace(time_ms) == Some(time_ms) {
         return Ok(unchanged(found));
     }
     let totals = found.record.totals();
     match &mut found.record.kind {
         EntryKind::File(file) if file.head.rev == rev => {
-            file.head = RevisionRecord { rev: tree.record.seq + 1, ..revision };
+            file.head = RevisionRecord { rev: if ends_upload { rev } else { tree.record.seq + 1 }, ..revision };
             tree.update(&mut found, totals)?;
         }
         _ => tree.bucket.draft.put(tree.space.revision(entry, rev), &revision),

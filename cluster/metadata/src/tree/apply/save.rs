@@ -15,13 +15,13 @@ use crate::tree::apply::draft::{Found, Route, TreeDraft, changed};
 use crate::tree::apply::litter::delete_for_good;
 use crate::tree::apply::trash::root_exists;
 use crate::tree::command::{At, SaveFile, WriteMode};
-use crate::tree::helper_files::{is_backup_of, is_draft_of, is_helper, is_temporary};
+use crate::tree::helper_files::{has_other_extension, is_backup_of, is_draft_of, is_helper, is_random, is_temporary};
 use crate::tree::{Author, EntryName, PlaceRecord, RevisionRecord, TrashRecord, dav, query};
 
 /// The longest time for which a save leaves the file's name vacant.
 const VACANT_MS_MAX: u64 = 5 * 60_000;
 /// The greatest age of a temporary file.
-const DRAFT_MS_MAX: u64 = 60 * 60_000;
+pub(super) const DRAFT_MS_MAX: u64 = 60 * 60_000;
 /// Some clients upload a file several times while a program writes it.
 const DRAFT_REVISIONS_MAX: usize = 16;
 const LINKS_MAX: usize = 1_000;
@@ -60,9 +60,11 @@ fn over(tree: &mut TreeDraft<'_, '_>, from: &Found, file: Found, save: &SaveFile
         return Err(Refusal::IntoItself.into());
     }
     let is_named_so = is_named_as_draft(from, &file.name);
-    // A file that replaces a backup, a helper file or a younger file is renamed.
-    let may_be_draft =
-        (is_named_so || from.record.id > file.record.id) && !is_backup_of(&file.name.name, &from.name.name);
+    // Under any other name, a file that replaces a backup or a younger file is renamed.
+    let may_be_draft = match is_named_so {
+        true => !is_temporary(&file.name.name),
+        false => from.record.id > file.record.id && !is_backup_of(&file.name.name, &from.name.name),
+    };
     if save.is_move && !(may_be_draft && is_new(tree, from, is_named_so)?) {
         return Ok(None);
     }
@@ -77,20 +79,30 @@ pub(crate) fn to_vacated(
     name: &EntryName,
     is_move: bool,
 ) -> Decision<Option<Found>> {
-    if from.record.is_folder() || !is_named_as_draft(from, name) {
+    let is_named_so = is_named_as_draft(from, name);
+    if from.record.is_folder() || !(is_named_so || is_move && may_be_named_as_draft(&from.name.name, &name.name)) {
         return Ok(None);
     }
-    let Some(departed) = departed(tree, route, name)? else { return Ok(None) };
-    let is_itself = matches!(&departed, Departed::Renamed(file) if file.record.id == from.record.id);
-    if is_itself || !is_new(tree, from, true)? {
+    let Some(departed) = departed(tree, route, name, true)? else { return Ok(None) };
+    let id = match &departed {
+        Departed::Trashed(item) => item.entry.id,
+        Departed::Renamed(file) => file.record.id,
+    };
+    if from.record.id == id || !is_named_so && from.record.id < id || !is_new(tree, from, is_named_so)? {
         return Ok(None);
     }
     let file = bring_back(tree, departed, route, name)?;
     take_contents(tree, from, file, is_move).map(Some)
 }
 
-/// The file that the author has just taken away from a free name, in order to save it.
-pub(crate) fn departed(tree: &TreeDraft<'_, '_>, route: &Route, name: &EntryName) -> Result<Option<Departed>> {
+/// The file that the author has just taken away from a free name, in order to save it. A temporary file that takes
+/// the name is a better sign of a save than an upload, so `has_draft` allows more backup names.
+pub(crate) fn departed(
+    tree: &TreeDraft<'_, '_>,
+    route: &Route,
+    name: &EntryName,
+    has_draft: bool,
+) -> Result<Option<Departed>> {
     // A temporary name is used again for other files.
     if !tree.detects_saves || is_temporary(&name.name) {
         return Ok(None);
@@ -101,13 +113,19 @@ pub(crate) fn departed(tree: &TreeDraft<'_, '_>, route: &Route, name: &EntryName
         return Ok(None);
     }
     let moves_since = query::stood(view, tree.space, last.entry)?.iter().filter(|(seq, _)| *seq > last.seq).count();
+    let is_backup_name = |folder: EntryId, backup: &str| {
+        let (is_odd, is_other) = (is_random(backup, &name.name), has_other_extension(backup, &name.name));
+        let is_unusual = if has_draft { is_odd || is_other } else { is_odd && is_other };
+        is_backup_of(backup, &name.name) || is_unusual && folder == route.folder()
+    };
     if let Some(PlaceRecord::Trashed { seq }) = tree.bucket.draft.get(&tree.space.place(last.entry))? {
         let is_of_save = |item: &TrashRecord| {
-            seq == last.seq || moves_since == 1 && item.by == tree.author && is_backup_of(&item.name.name, &name.name)
+            seq == last.seq
+                || moves_since == 1 && item.by == tree.author && is_backup_name(item.parent, &item.name.name)
         };
         return Ok(tree.trash_item(seq)?.filter(|item| !item.purging && is_of_save(item)).map(Departed::Trashed));
     }
-    let is_backup = |file: &Found| is_backup_of(&file.name.name, &name.name) || is_in_helper_folder(file);
+    let is_backup = |file: &Found| is_backup_name(file.route.folder(), &file.name.name) || is_in_helper_folder(file);
     let file = query::find(view, tree.space, &At::Entry(last.entry))?;
     Ok(file.filter(|file| moves_since == 0 && is_backup(file)).map(Departed::Renamed))
 }
@@ -155,6 +173,11 @@ fn is_named_as_draft(from: &Found, name: &EntryName) -> bool {
     is_draft_of(&from.name.name, &name.name) || is_in_helper_folder(from)
 }
 
+/// Whether a name that no known program uses may be temporary. `log` becomes `log.1` or `log~` by a real rename.
+fn may_be_named_as_draft(name: &str, file: &str) -> bool {
+    (is_random(name, file) || has_other_extension(name, file)) && !file.starts_with(name) && !is_backup_of(file, name)
+}
+
 fn is_in_helper_folder(file: &Found) -> bool {
     file.route.spots().iter().any(|folder| is_helper(&folder.name))
 }
@@ -197,6 +220,7 @@ fn take_contents(tree: &mut TreeDraft<'_, '_>, from: &Found, mut file: Found, is
             // The media type of a temporary file was guessed from its name.
             next.headers.content_type.clone_from(&media_type);
         }
+        keep_private(&file, &mut next);
         file = tree.write_revision(file, next)?;
     }
     if is_move {
@@ -204,6 +228,16 @@ fn take_contents(tree: &mut TreeDraft<'_, '_>, from: &Found, mut file: Found, is
         delete_for_good(tree, from.clone())?;
     }
     Ok(file)
+}
+
+/// A program that knows nothing of permissions must not make a private file readable for all. A client that knows them
+/// sends `executable`.
+pub(crate) fn keep_private(file: &Found, next: &mut RevisionRecord) {
+    let Some(file) = file.record.file() else { return };
+    let pairs = &mut next.headers.user_metadata;
+    if !pairs.iter().any(|(name, _)| name == "private" || name == "executable") {
+        pairs.extend(file.head.headers.user_metadata.iter().filter(|(name, _)| name == "private").cloned());
+    }
 }
 
 fn head_of(file: &Found) -> Decision<&RevisionRecord> {

@@ -110,7 +110,7 @@ impl TreeDraft<'_, '_> {
     }
 
     /// Writes contents that already have their reference.
-    pub(crate) fn write_file(&mut self, place: Place, revision: RevisionRecord) -> Decision<Found> {
+    pub(crate) fn write_file(&mut self, place: Place, mut revision: RevisionRecord) -> Decision<Found> {
         self.bucket.change.versions += 1;
         self.bucket.change.bytes += crate::bucket::draft::signed(revision.bytes);
         match place {
@@ -118,6 +118,9 @@ impl TreeDraft<'_, '_> {
             Place::Free(route, name) => match self.predecessor(&route, &name)? {
                 Some(departed) => {
                     let found = save::bring_back(self, departed, &route, &name)?;
+                    if self.detects_saves {
+                        save::keep_private(&found, &mut revision);
+                    }
                     self.write_revision(found, revision)
                 }
                 None => self.new_file(&route, &name, revision),
@@ -159,7 +162,7 @@ impl TreeDraft<'_, '_> {
 
     /// The file that an upload to this free name continues: one that is being saved, or the last one deleted here.
     fn predecessor(&self, route: &Route, name: &EntryName) -> Result<Option<Departed>> {
-        if let Some(departed) = save::departed(self, route, name)? {
+        if let Some(departed) = save::departed(self, route, name, false)? {
             return Ok(Some(departed));
         }
         let Some(last) = self.last_here(route.folder(), &name.key)? else {

@@ -197,7 +197,9 @@ fn is_lost(past: &Past<'_>, since: Since, parent: EntryId, key: &str) -> Result<
     let Some(vacated) = record::<VacatedRecord>(past.view, &past.space.vacated(parent, key))? else {
         return Ok(false);
     };
-    if vacated.time_ms <= past.to_ms || vacated.entry.0 > since.last_entry || is_temporary(&vacated.name) {
+    // Only records of level 3 have an author. Older levels count as they did.
+    let is_of_save = vacated.by.is_some() && is_temporary(&vacated.name);
+    if vacated.time_ms <= past.to_ms || vacated.entry.0 > since.last_entry || is_of_save {
         return Ok(false);
     }
     if record::<PlaceRecord>(past.view, &past.space.place(vacated.entry))?.is_some() {

@@ -142,6 +142,47 @@ fn every_way_of_saving_keeps_the_file_and_leaves_nothing_behind() {
 }
 
 #[test]
+fn a_save_through_any_names_keeps_the_file_private() {
+    for way in [
+        "put next 2; move-over next a.xlsx",
+        "put qzkxwp 2; delete a.xlsx; move qzkxwp a.xlsx",
+        "put 9f3c1e77.xlsx 2; delete a.xlsx; move 9f3c1e77.xlsx a.xlsx",
+        "put a.xlsx-0b9f3c1e 2; move a.xlsx wpxkzq; move a.xlsx-0b9f3c1e a.xlsx; delete wpxkzq",
+        "move a.xlsx x7Qp2k; put a.xlsx 2; delete x7Qp2k",
+    ] {
+        let (mut desk, mut file) = (Desk::new(UserId::ROOT), file(5));
+        let private = ("private".to_owned(), "true".to_owned());
+        file.headers.user_metadata.push(private.clone());
+        let (content, mode) = (desk.bed.content(40), WriteMode::Overwrite);
+        desk.bed.stored(&content);
+        desk.bed.change(TreeChange::PutFile(PutFile { path: path("in/a.xlsx"), mode, rename: None, content, file }));
+        desk.run(way);
+        let saved = desk.bed.find("in/a.xlsx").unwrap().record;
+        assert_eq!((saved.id, desk.history()), (desk.file, vec![2, 5, 1]), "{way}");
+        assert!(saved.file().unwrap().head.headers.user_metadata.contains(&private), "{way}");
+    }
+}
+
+#[test]
+fn a_rotated_file_stays_itself() {
+    let mut desk = Desk::new(UserId::ROOT);
+    desk.run("put log.1 2; put log 3");
+    let log = desk.bed.entry("in/log");
+    desk.run("delete log.1; move log log.1; put log 4");
+    assert_eq!(desk.bed.entry("in/log.1"), log);
+}
+
+#[test]
+fn an_old_file_beside_a_shared_one_goes_to_the_trash() {
+    let mut desk = Desk::new(UserId::ROOT);
+    desk.bed.put(".onggi-saving-7/a.xlsx.pdf", WriteMode::Add, false, 2);
+    desk.run("wait");
+    let (at, brake) = (At::Path(path(".onggi-saving-7/a.xlsx.pdf")), Brake { entries: u64::MAX, percent: 100 });
+    desk.bed.change(TreeChange::Delete { at, expected_rev: None, brake });
+    assert_eq!(desk.trash(), ["a.xlsx.pdf"]);
+}
+
+#[test]
 fn a_backup_stays_and_a_full_quota_does_not_break_a_save() {
     let mut desk = Desk::new(UserId::ROOT);
     desk.quota_bytes = Some(40 + 80 + 120);
@@ -213,6 +254,7 @@ fn older_levels_know_no_saves() {
 #[test]
 fn a_date_that_is_set_later_makes_no_revision_and_is_in_the_feed() {
     let mut desk = Desk::new(UserId::ROOT);
+    desk.run("wait");
     let before = desk.bed.find("in/a.xlsx").unwrap().record;
     desk.bed.change(TreeChange::SetModified {
         entry: before.id,
