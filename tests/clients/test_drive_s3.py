@@ -146,6 +146,16 @@ def test_versions_are_revisions(drive, s3_of_ana):
     assert oldest["Body"].read() == b"one"
 
 
+def test_a_save_through_a_temporary_key_keeps_the_history(s3_of_ana):
+    s3_of_ana.put_object(Bucket=BUCKET, Key="saved/f.txt", Body=b"one")
+    s3_of_ana.put_object(Bucket=BUCKET, Key="saved/f.txt.tmp", Body=b"two")
+    s3_of_ana.delete_object(Bucket=BUCKET, Key="saved/f.txt")
+    s3_of_ana.copy_object(Bucket=BUCKET, Key="saved/f.txt", CopySource=f"{BUCKET}/saved/f.txt.tmp")
+    s3_of_ana.delete_object(Bucket=BUCKET, Key="saved/f.txt.tmp")
+    listed = s3_of_ana.list_object_versions(Bucket=BUCKET, Prefix="saved/")["Versions"]
+    assert [version["Key"] for version in listed].count("saved/f.txt") == 2
+
+
 def test_a_rename_shows_in_s3(drive, s3_of_ana):
     s3_of_ana.put_object(Bucket=BUCKET, Key="before/x", Body=b"x")
     drive("mv", "/before", "/after")

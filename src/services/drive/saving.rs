@@ -1,5 +1,5 @@
-//! Saving through another name: moves and copies over a file, dates that are set afterwards, and the steps of the editor
-//! of a single shared file (docs/internals/file-tree.md).
+//! Saving through another name: moves and copies over a file, dates that are set afterwards, and the steps of the
+//! editor of a single shared file (docs/internals/file-tree.md).
 //! Does not own: what counts as a save (cluster's `apply`).
 
 use onggi_cluster::id::EntryId;
@@ -7,7 +7,7 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::EntryName;
 use onggi_cluster::metadata::tree::command::{At, SaveFile, TreeChange};
 use onggi_cluster::metadata::tree::dav::DavProperty;
-use onggi_cluster::metadata::tree::helper_files::{SAVING_FOLDER, is_draft_of, is_helper};
+use onggi_cluster::metadata::tree::helper_files::{SAVING_FOLDER, is_draft_of, is_helper, is_random};
 use onggi_storage_engine::format::Level;
 
 use crate::drive::DriveService;
@@ -46,11 +46,17 @@ impl DriveService {
     }
 
     /// Sets the date of the revision that was seen, even if the file has a newer one by now.
-    pub async fn set_modified(&self, actor: &Actor, seen: &Entry, client_modified_ms: u64) -> Result<()> {
+    pub async fn set_modified(
+        &self,
+        actor: &Actor,
+        seen: &Entry,
+        client_modified_ms: u64,
+        may_end_upload: bool,
+    ) -> Result<()> {
         self.metadata.require_level(Level(3)).await?;
         let rev = seen.record.file().ok_or(Error::Refused(Refusal::NotAFile))?.head.rev;
-        match self.change_entry(actor, TreeChange::SetModified { entry: seen.record.id, rev, client_modified_ms }).await
-        {
+        let change = TreeChange::SetModified { entry: seen.record.id, rev, client_modified_ms, may_end_upload };
+        match self.change_entry(actor, change).await {
             // Another request has set the date meanwhile, and counts as the later one.
             Err(Error::Refused(Refusal::NoSuchRevision)) => Ok(()),
             set => set.map(drop),
@@ -68,7 +74,7 @@ impl DriveService {
             // These lie beside a file whenever it is open.
             let is_bystander = ["._", ".DS_Store", "~$", ".~lock."].iter().any(|begin| name.starts_with(begin));
             let is_in_helper = is_helper(folder) && !folder.starts_with(SAVING_FOLDER);
-            (is_draft_of(name, file) || is_in_helper)
+            (is_draft_of(name, file) || is_in_helper || folder.starts_with(SAVING_FOLDER) && is_random(name, file))
                 && !is_bystander
                 && happened.by == Some(user.author())
                 && happened.time_ms + PAUSE_MS_MAX >= fresh::unix_ms()

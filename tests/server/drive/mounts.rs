@@ -195,6 +195,46 @@ async fn a_save_through_other_names_keeps_the_file_and_its_members() {
 }
 
 #[tokio::test]
+async fn a_save_through_a_random_name_keeps_the_file_in_each_api() {
+    let node = Node::start(&[]);
+    let (ana, ben) = (Dav::of(&node, "ana").await, Dav::of(&node, "ben").await);
+    let client = &ana.client;
+    let id = client.put("/a.txt", "", b"first").await.ok()["id"].as_str().unwrap().to_owned();
+    ana.share("/a.txt", "ben", "editor").await;
+    for api in ["own", "dropbox", "google", "webdav"] {
+        let draft = match api {
+            "webdav" => {
+                assert_eq!(ben.with("PUT ~/x7Qp2k", &[], api).await.status, 201);
+                String::new()
+            }
+            _ => client.put("/x7Qp2k", "", api.as_bytes()).await.ok()["id"].as_str().unwrap().to_owned(),
+        };
+        let (deleted, moved) = match api {
+            "own" => (
+                client.call("/files/delete", json!({ "path": "/a.txt" })).await,
+                client.call("/files/move", json!({ "from": "/x7Qp2k", "to": "/a.txt" })).await,
+            ),
+            "dropbox" => (
+                client.call("/2/files/delete_v2", json!({ "path": "/a.txt" })).await,
+                client.call("/2/files/move_v2", json!({ "from_path": "/x7Qp2k", "to_path": "/a.txt" })).await,
+            ),
+            "google" => {
+                let (name, headers) = (Bytes::from(r#"{"name":"a.txt"}"#), [("content-type", "application/json")]);
+                (
+                    client.send(Method::DELETE, &format!("/drive/v3/files/{id}"), &[], Bytes::new()).await,
+                    client.send(Method::PATCH, &format!("/drive/v3/files/{draft}"), &headers, name).await,
+                )
+            }
+            _ => (ben.ask("DELETE ~/a.txt").await, ben.ask("MOVE ~/x7Qp2k ~/a.txt").await),
+        };
+        assert!(deleted.status.is_success() && moved.status.is_success(), "{api}: {} {}", deleted.status, moved.status);
+        assert_eq!(ben.ask("GET ~/a.txt").await.body, api);
+    }
+    let history = client.call("/files/list_revisions", json!({ "path": "/a.txt" })).await.ok();
+    assert_eq!(history["entries"].as_array().unwrap().len(), 5);
+}
+
+#[tokio::test]
 async fn a_date_that_is_set_after_the_upload_is_the_date_of_the_file() {
     let node = Node::start(&[]);
     let (ana, ben) = (Dav::of(&node, "ana").await, Dav::of(&node, "ben").await);
@@ -203,14 +243,17 @@ async fn a_date_that_is_set_after_the_upload_is_the_date_of_the_file() {
     let windows = "Sat, 14 Jul 2012 10:00:00 GMT";
     for (user, path, space, name, value, year) in [
         (&ana, "/one", "urn:schemas-microsoft-com:", "Win32LastModifiedTime", windows, "2012"),
+        (&ana, "/one", "DAV:", "lastmodified", "Tue, 06 Nov 2018 11:07:03 GMT", "2018"),
         (&ben, "~/one", "DAV:", "lastmodified", "1000000000", "2001"),
     ] {
+        let etag = ana.values("/one", "getetag").await;
         let property = format!(r#"<{name} xmlns="{space}">{value}</{name}>"#);
         let update = format!(r#"<propertyupdate xmlns="DAV:"><set><prop>{property}</prop></set></propertyupdate>"#);
         assert!(user.with(&format!("PROPPATCH {path}"), &[], &update).await.text().contains("200 OK"));
         let history = ana.client.call("/files/list_revisions", json!({ "path": "/one" })).await.ok();
         assert_eq!(history["entries"].as_array().unwrap().len(), 1);
         assert!(history["entries"][0]["client_modified"].as_str().unwrap().starts_with(year), "{history}");
+        assert_eq!(ana.values("/one", "getetag").await == etag, value == windows, "only Windows ends an upload so");
     }
     assert!(!ana.ask("PROPFIND /one").await.text().contains(windows), "Explorer sees the later date, too");
 }

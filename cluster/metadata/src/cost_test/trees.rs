@@ -149,7 +149,7 @@ fn revisions(bed: &mut Bed) {
     let rev = query::revisions(&bed.disk, space(), entry, None, 1).unwrap()[0].rev;
     bed.flat(put("revised"));
     bed.flat(TreeChange::Restore { entry, rev });
-    bed.flat(TreeChange::SetModified { entry, rev, client_modified_ms: 1 });
+    bed.flat(TreeChange::SetModified { entry, rev, client_modified_ms: 1, may_end_upload: false });
     let (from, mode) = (changed(bed.commit(put("revised.tmp"))).entry.id, WriteMode::Overwrite);
     // It reads the links, up to a limit.
     bed.linear(TreeChange::Save(SaveFile { from, rev: None, to: path("revised"), mode, is_move: true }));

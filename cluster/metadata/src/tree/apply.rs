@@ -101,8 +101,8 @@ fn decide(tree: &mut TreeDraft<'_, '_>, change: &TreeChange) -> Decision<Outcome
         TreeChange::MarkRevision { entry, rev, keep, label } => {
             revision::mark(tree, *entry, *rev, *keep, label.as_deref())
         }
-        TreeChange::SetModified { entry, rev, client_modified_ms } => {
-            revision::set_modified(tree, *entry, *rev, *client_modified_ms)
+        TreeChange::SetModified { entry, rev, client_modified_ms, may_end_upload } => {
+            revision::set_modified(tree, *entry, *rev, *client_modified_ms, *may_end_upload)
         }
         TreeChange::RemoveRevision { entry, rev } => revision::remove(tree, *entry, *rev),
         TreeChange::CreateSession(create) => session::create(tree, create),

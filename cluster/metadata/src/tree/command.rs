@@ -106,9 +106,10 @@ pub enum TreeChange {
     /// From level 3 on.
     #[tag(44)]
     Save(SaveFile),
-    /// Sets the time that a revision has on the client's disk. From level 3 on.
+    /// Sets the time that a revision has on the client's disk. From level 3 on. With `may_end_upload`, a revision that
+    /// the device has just written keeps its number.
     #[tag(45)]
-    SetModified { entry: EntryId, rev: u64, client_modified_ms: u64 },
+    SetModified { entry: EntryId, rev: u64, client_modified_ms: u64, may_end_upload: bool },
 }
 
 /// Moves or copies a file's contents into the file that is at `to`, or has just left it. Refused with

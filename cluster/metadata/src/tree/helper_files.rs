@@ -88,7 +88,7 @@ pub fn is_backup_of(name: &str, file: &str) -> bool {
     is_temporary(name) || is_backup(name) || is_of_excel(name, &file.to_ascii_lowercase())
 }
 
-/// Whether the name has a word that `file` lacks and no person would type: hexadecimal, or a jumble of cases and digits.
+/// Whether the name has a word that `file` lacks and no person would type: hexadecimal, or jumbled cases and digits.
 pub fn is_random(name: &str, file: &str) -> bool {
     let kind = |byte: u8| (byte.is_ascii_digit(), byte.is_ascii_uppercase());
     name.split(|letter: char| !letter.is_ascii_alphanumeric()).any(|word| {
@@ -100,10 +100,10 @@ pub fn is_random(name: &str, file: &str) -> bool {
     })
 }
 
-/// People keep the extension when they rename a file.
+/// Whether `file` has an extension that the name lacks, unless the name is very short or has spaces, as people's do.
 pub fn has_other_extension(name: &str, file: &str) -> bool {
     let extension = |name: &str| name.rsplit_once('.').map(|(_, extension)| extension.to_ascii_lowercase());
-    extension(name) != extension(file)
+    file.contains('.') && extension(name) != extension(file) && name.len() > 2 && !name.contains(' ')
 }
 
 /// Whether a file is too large for the lock file that its name suggests.

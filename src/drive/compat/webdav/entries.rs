@@ -8,7 +8,7 @@ use onggi_base::http::timestamp::http_date;
 use onggi_cluster::metadata::object::command::WriteCondition;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::command::{At, SaveFile, WriteMode};
-use onggi_cluster::metadata::tree::helper_files::is_backup_of;
+use onggi_cluster::metadata::tree::helper_files::{is_backup_of, is_random};
 use onggi_cluster::metadata::tree::{EntryName, TreePath};
 use onggi_services::drive::across::Crossing;
 use onggi_services::drive::entries::Entry;
@@ -127,8 +127,8 @@ async fn trash(asked: &Asked<'_>, entry: &Entry, only_unchanged: bool) -> Result
     }
 }
 
-/// A file that is replaced by a save, or from another drive, gets a new revision. Anything else that is replaced goes to
-/// the trash first, as RFC 4918 §9.8.4 says, and comes back if the rest fails.
+/// A file that is replaced by a save, or from another drive, gets a new revision. Anything else that is replaced goes
+/// to the trash first, as RFC 4918 §9.8.4 says, and comes back if the rest fails.
 pub async fn copy_or_move(asked: &Asked<'_>, from: TreePath) -> Result<Response> {
     let ((there, to), is_move) = (asked.destination().await?, asked.head.method == "MOVE");
     let source = asked.existing(&from).await?;
@@ -178,7 +178,10 @@ pub async fn copy_or_move(asked: &Asked<'_>, from: TreePath) -> Result<Response>
 
 /// Returns whether a program gives a shared file a backup name in order to save it. The backup is the user's own copy.
 fn is_set_aside(share: &Mount, there: &Asked<'_>, to: &TreePath) -> bool {
-    let is_backup = |name: &EntryName| is_backup_of(&name.name, &share.shared.name);
+    let is_backup = |name: &EntryName| {
+        is_backup_of(&name.name, &share.shared.name)
+            || there.is_in(MountKind::Drafts) && is_random(&name.name, &share.shared.name)
+    };
     // Beside the shared file, it may also go into a temporary folder.
     let name = if there.is_in(MountKind::Drafts) { to.get(1) } else { to.last() };
     share.is_editable_file() && there.actor.member.is_none() && name.is_some_and(is_backup)

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::command::At;
-use onggi_cluster::metadata::tree::helper_files::{SAVING_FOLDER, is_backup_of, is_draft_of};
+use onggi_cluster::metadata::tree::helper_files::{SAVING_FOLDER, is_backup_of, is_draft_of, is_random};
 use onggi_cluster::metadata::tree::{EntryKind, EntryName, EntryRecord, FolderRecord, MemberRole, Totals, TreePath};
 use onggi_services::Error;
 use onggi_services::drive::actor::Actor;
@@ -243,7 +243,9 @@ impl Mounts<'_> {
             let inside = [name::tree_path(&mount.shared.top.path)?, path[3..].to_vec()].concat();
             return Ok(Spot::Shared(mount.clone(), inside));
         }
-        let is_for = |file: &str| is_draft_of(&share.name, file) || is_backup_of(&share.name, file);
+        let is_for = |file: &str| {
+            is_draft_of(&share.name, file) || is_backup_of(&share.name, file) || is_random(&share.name, file)
+        };
         let Some(file) = mounts.iter().find(|mount| mount.is_editable_file() && is_for(&mount.name.name)) else {
             return Ok(Spot::Nowhere);
         };

@@ -57,7 +57,7 @@ const USUAL: [&str; 9] = [
     "getlastmodified",
     "creationdate",
 ];
-/// The properties that set a file's date: as in HTTP, and in seconds.
+/// The properties that set a file's date: as in HTTP, the second also in seconds.
 const WINDOWS_DATE: (&str, &str) = ("urn:schemas-microsoft-com:", "Win32LastModifiedTime");
 const NEXTCLOUD_DATE: (&str, &str) = (DAV, "lastmodified");
 /// Nextcloud's number for unlimited free space.
@@ -295,7 +295,9 @@ pub async fn patch(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) ->
     if !is_refused {
         change_stored(asked, entry.record.id, apply).await?;
         if let Some(date_ms) = date_ms.filter(|date_ms| date_ms / 1000 != modified_ms(&entry) / 1000) {
-            asked.drive.set_modified(&asked.actor, &entry, date_ms).await?;
+            // Windows sends its date after each upload, and the ETag of that upload must stay valid.
+            let may_end_upload = !names.iter().any(is_date);
+            asked.drive.set_modified(&asked.actor, &entry, date_ms, may_end_upload).await?;
         }
     }
     let status = |name: &Name| match (is_forbidden(name), is_refused) {
@@ -309,9 +311,10 @@ pub async fn patch(asked: &Asked<'_>, base: &str, path: TreePath, body: Body) ->
 
 /// Returns the date that a property gives to a file, if it is such a property and has a valid one.
 fn date_of(node: &Node) -> Option<u64> {
+    let as_in_http = || parse_http_date(&node.content()).map(|seconds| seconds * 1000);
     match (node.namespace.as_str(), node.name.as_str()) {
-        WINDOWS_DATE => parse_http_date(&node.content()).map(|seconds| seconds * 1000),
-        NEXTCLOUD_DATE => upload::modified_ms(node.content().trim()).ok(),
+        WINDOWS_DATE => as_in_http(),
+        NEXTCLOUD_DATE => as_in_http().or_else(|| upload::modified_ms(node.content().trim()).ok()),
         _ => None,
     }
 }

@@ -60,13 +60,20 @@ pub(crate) fn mark(
     Ok(changed(found))
 }
 
-/// The history does not grow. The head gets a new number, by which sync clients notice the date, unless the date ends an
-/// upload: that device still holds the number, in an ETag.
-pub(crate) fn set_modified(tree: &mut TreeDraft<'_, '_>, entry: EntryId, rev: u64, time_ms: u64) -> Decision<Outcome> {
+/// The history does not grow. The head gets a new number, by which sync clients notice the date, unless the date ends
+/// an upload: that device still holds the number, in an ETag.
+pub(crate) fn set_modified(
+    tree: &mut TreeDraft<'_, '_>,
+    entry: EntryId,
+    rev: u64,
+    time_ms: u64,
+    may_end_upload: bool,
+) -> Decision<Outcome> {
     let mut found = file(tree, entry)?;
     let mut revision = tree.stored_revision(&found.record, rev)?.ok_or(Refusal::NoSuchRevision)?;
-    let ends_upload =
-        revision.author == tree.author && tree.time_ms().saturating_sub(revision.modified_ms) <= DATING_MS_MAX;
+    let ends_upload = may_end_upload
+        && revision.author == tree.author
+        && tree.time_ms().saturating_sub(revision.modified_ms) <= DATING_MS_MAX;
     if revision.client_modified_ms.replace(time_ms) == Some(time_ms) {
         return Ok(unchanged(found));
     }

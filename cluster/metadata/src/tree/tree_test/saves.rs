@@ -260,6 +260,7 @@ fn a_date_that_is_set_later_makes_no_revision_and_is_in_the_feed() {
         entry: before.id,
         rev: before.file().unwrap().head.rev,
         client_modified_ms: 7,
+        may_end_upload: true,
     });
     desk.bed.check();
     let after = desk.bed.find("in/a.xlsx").unwrap().record;
