@@ -2,6 +2,7 @@
 //! Invariant: only an Allow that names `admin:` actions, without a condition, opens the admin API. Any Deny that may
 //! apply closes it.
 
+use onggi_services::access::policy::Action;
 use serde_json::{Value, json};
 
 use crate::fault::{Fault, Result};
@@ -11,15 +12,20 @@ pub const BUILT_IN: [&str; 5] = ["consoleAdmin", "diagnostics", "readonly", "rea
 /// The `Sid` of statements that `stored` adds.
 const ADDED: &str = "AddedByOnggi";
 
-/// Where a request names a version, MinIO asks for the first action, and S3 for the second.
-const OF_VERSIONS: [(&str, &str); 5] = [
-    ("s3:GetObject", "s3:GetObjectVersion"),
-    ("s3:GetObjectTagging", "s3:GetObjectVersionTagging"),
-    ("s3:PutObjectTagging", "s3:PutObjectVersionTagging"),
-    ("s3:DeleteObjectTagging", "s3:DeleteObjectVersionTagging"),
-    ("s3:DeleteObject", DELETE_VERSION),
+/// Where a request is about versions, MinIO asks for the first action, and S3 for the second.
+const OF_VERSIONS: [(Action, Action); 5] = [
+    (Action::ListBucket, Action::ListBucketVersions),
+    (Action::GetObject, Action::GetObjectVersion),
+    (Action::GetObjectTagging, Action::GetObjectVersionTagging),
+    (Action::PutObjectTagging, Action::PutObjectVersionTagging),
+    (Action::DeleteObjectTagging, Action::DeleteObjectVersionTagging),
 ];
-const DELETE_VERSION: &str = "s3:DeleteObjectVersion";
+/// The second action would get round a Deny of the first. In MinIO, only its policy makes a bucket public.
+const DENIED_TOO: [(Action, Action); 3] = [
+    (Action::DeleteObject, Action::DeleteObjectVersion),
+    (Action::PutBucketPolicy, Action::PutBucketAcl),
+    (Action::PutBucketPolicy, Action::PutBucketPublicAccessBlock),
+];
 
 pub fn built_in(name: &str) -> Option<Value> {
     let actions: &[&str] = match name {
@@ -57,25 +63,30 @@ pub fn stored(policy: &Value) -> Result<String> {
         if list(&actions).next().is_some() && !list(&actions).any(is_of_s3) && !statement.contains_key("NotResource") {
             statement.entry("Resource").or_insert(json!("*"));
         }
-        let resources = statement.get("Resource").cloned().unwrap_or_default();
-        let buckets: Vec<Value> = list(&resources).filter_map(bucket_of_all_objects).map(Value::from).collect();
-        let may_be_of_bucket =
-            |action: &str| ["*", "Bucket", "Configuration"].iter().any(|part| action.contains(*part));
-        if buckets.iter().any(|bucket| list(&resources).all(|named| named != bucket))
-            && list(&actions).filter_map(Value::as_str).any(may_be_of_bucket)
-        {
-            let (mut copy, all) = (statement.clone(), list(&resources).cloned().chain(buckets).collect::<Value>());
-            copy.extend([("Sid".to_owned(), json!(ADDED)), ("Resource".to_owned(), all)]);
-            added.push(Value::Object(copy));
-        }
         let is_deny = statement.get("Effect").is_some_and(|effect| effect == "Deny");
-        let of_versions = OF_VERSIONS.iter().filter(|(action, _)| list(&actions).any(|named| named == action));
-        let more: Vec<&str> =
-            of_versions.map(|pair| pair.1).filter(|more| is_deny || *more != DELETE_VERSION).collect();
+        if let Some(excepted) = statement.get_mut("NotAction").filter(|_| !is_deny) {
+            let more = implied(excepted, &DENIED_TOO);
+            if !more.is_empty() {
+                *excepted = list(excepted).cloned().chain(more).collect::<Value>();
+            }
+        }
+        let more = implied(&actions, if is_deny { &DENIED_TOO[..] } else { &[] });
+        let buckets = buckets_of(statement.get("Resource").unwrap_or(&Value::Null), is_deny);
+        let mut copy = statement.clone();
+        copy.insert("Sid".to_owned(), json!(ADDED));
         if !more.is_empty() {
-            let mut copy = statement.clone();
-            copy.extend([("Sid".to_owned(), json!(ADDED)), ("Action".to_owned(), json!(more))]);
-            added.push(copy.into());
+            let mut of_more = copy.clone();
+            of_more.insert("Action".to_owned(), json!(more));
+            added.push(Value::Object(of_more));
+        }
+        let is_of_bucket =
+            |action: &Action| ["Bucket", "Configuration"].iter().any(|word| action.name().contains(word));
+        if !buckets.is_empty() && (actions.is_null() || named(&actions).iter().any(is_of_bucket)) {
+            if !actions.is_null() {
+                copy.insert("Action".to_owned(), list(&actions).cloned().chain(more).collect());
+            }
+            copy.insert("Resource".to_owned(), json!(buckets));
+            added.push(Value::Object(copy));
         }
     }
     // MinIO asks for no permission to use a named key.
@@ -86,10 +97,26 @@ pub fn stored(policy: &Value) -> Result<String> {
     Ok(json!({"Version": "2012-10-17", "Statement": statements}).to_string())
 }
 
-/// In MinIO, `BUCKET/*` stands for the bucket, too. Returns `BUCKET`, unless its wildcards would then match other objects.
-fn bucket_of_all_objects(resource: &Value) -> Option<&str> {
-    let bucket = resource.as_str()?.strip_suffix("/*")?;
-    (!bucket.trim_end_matches('*').contains(['*', '?', '/'])).then_some(bucket)
+fn named(patterns: &Value) -> Vec<Action> {
+    list(patterns).filter_map(Value::as_str).flat_map(Action::matching).collect()
+}
+
+/// Returns the actions that the patterns do not name, and stand for in MinIO.
+fn implied(patterns: &Value, besides_versions: &[(Action, Action)]) -> Vec<Value> {
+    let named = named(patterns);
+    let pairs = OF_VERSIONS.iter().chain(besides_versions);
+    let missing = pairs.filter(|(first, second)| named.contains(first) && !named.contains(second));
+    missing.map(|(_, second)| Value::String(format!("s3:{}", second.name()))).collect()
+}
+
+/// In MinIO, `BUCKET/*` also covers the bucket itself. Returns those buckets that are not among the resources.
+fn buckets_of(resources: &Value, is_deny: bool) -> Vec<String> {
+    let all: Vec<&str> = list(resources).filter_map(Value::as_str).collect();
+    // With a wildcard before its end, the pattern would also match other objects.
+    let is_safe = |bucket: &str| is_deny || !bucket.trim_end_matches('*').contains(['*', '?']);
+    let buckets = all.iter().filter_map(|resource| resource.strip_suffix("/*"));
+    let buckets = buckets.filter(|bucket| bucket.starts_with("arn:aws:s3:::") && !bucket.contains('/'));
+    buckets.filter(|bucket| is_safe(bucket) && !all.contains(bucket)).map(str::to_owned).collect()
 }
 
 /// Returns a stored document as its author wrote it.
@@ -104,8 +131,8 @@ pub struct AdminRights(Vec<Value>);
 
 impl AdminRights {
     pub fn of<'a>(documents: impl Iterator<Item = &'a str>) -> Self {
-        let statements = |document| list(&shown(document)["Statement"]).cloned().collect::<Vec<_>>();
-        Self(documents.flat_map(statements).collect())
+        let policies = documents.map(|document| serde_json::from_str::<Value>(document).unwrap_or_default());
+        Self(policies.flat_map(|policy| list(&policy["Statement"]).cloned().collect::<Vec<_>>()).collect())
     }
 
     /// `action` is without `admin:`.
@@ -141,7 +168,8 @@ fn list(value: &Value) -> impl Iterator<Item = &Value> {
 
 #[cfg(test)]
 mod tests {
-    use onggi_services::access::policy::Policy;
+    use onggi_services::ObjectKey;
+    use onggi_services::access::policy::{Access, Action, AskTarget, Policy, Requester};
     use serde_json::{Value, json};
 
     use super::{AdminRights, BUILT_IN, built_in, shown, stored};
@@ -166,17 +194,41 @@ mod tests {
         assert!(!of("Allow").unwrap().contains("s3:DeleteObjectVersion"));
     }
 
+    /// Without a key, it asks about the bucket.
+    fn may(statements: &Value, action: Action, bucket: &str, key: &str) -> bool {
+        let policy = Policy::parse_of_identity(&stored(&policy(statements.clone())).unwrap()).unwrap();
+        let target = ObjectKey::parse(key).map_or(AskTarget::BUCKET, AskTarget::Object);
+        policy.allows(Requester { bucket, ..Requester::of(None) }, &Access::new(action, target))
+    }
+
     #[test]
-    fn all_objects_of_a_bucket_include_the_bucket() {
-        let of = |resource: &str| {
-            let statement = json!({"Sid": "", "Effect": "Allow", "Action": ["s3:*"], "NotAction": [],
-                "Resource": [format!("arn:aws:s3:::{resource}")], "NotResource": [], "Condition": {}});
-            let stored = stored(&policy(json!([statement]))).unwrap();
-            Policy::parse_of_identity(&stored).unwrap();
-            stored.matches("arn:aws:s3:::").count() > 1
-        };
-        assert!(of("jars/*") && of("jars-*/*"));
-        assert!(!of("jars/in/*") && !of("*s/*") && !of("jars"));
+    fn all_objects_of_a_bucket_stand_for_the_bucket_too() {
+        let of = |effect: &str, action: &str, name: &str| json!({"Effect": effect, "Action": action, "Resource": format!("arn:aws:s3:::{name}")});
+        let denied = json!([of("Allow", "s3:*", "*"), of("Deny", "s3:*", "jars/*")]);
+        assert!(!may(&denied, Action::PutBucketPolicy, "jars", "") && may(&denied, Action::ListBucket, "pots", ""));
+        assert!(may(&of("Allow", "s3:ListBucket", "jars/*"), Action::ListBucketVersions, "jars", ""));
+        assert!(!may(&of("Allow", "s3:*", "jars/a/*"), Action::ListBucket, "jars", ""));
+        assert!(!may(&of("Allow", "s3:*", "*s/*"), Action::GetObject, "pot", "jars"));
+    }
+
+    #[test]
+    fn a_version_is_withheld_with_its_object_in_every_spelling() {
+        let all = json!({"Effect": "Allow", "Action": "s3:*", "Resource": "*"});
+        for withheld in [
+            json!([all, {"Effect": "Deny", "Action": "s3:*Object", "Resource": "*"}]),
+            json!({"Effect": "Allow", "NotAction": "s3:GetObject", "Resource": "*"}),
+        ] {
+            assert!(!may(&withheld, Action::GetObjectVersion, "jars", "a"), "{withheld}");
+        }
+        let private = json!([all, {"Effect": "Deny", "Action": "s3:PutBucketPolicy", "Resource": "*"}]);
+        assert!(!may(&private, Action::PutBucketPublicAccessBlock, "jars", ""));
+    }
+
+    #[test]
+    fn empty_elements_are_ignored() {
+        let statement = json!({"Sid": "", "Effect": "Allow", "Action": ["s3:*"], "NotAction": [],
+            "Resource": ["arn:aws:s3:::jars/*"], "NotResource": [], "Condition": {}});
+        assert!(may(&statement, Action::GetObject, "jars", "a") && !may(&statement, Action::GetObject, "pots", "a"));
     }
 
     #[test]

@@ -166,7 +166,7 @@ impl Action {
     }
 
     /// Returns the actions that match `SERVICE:NAME` or `*`. Case is ignored, so that a Deny in lower case is effective.
-    pub(crate) fn matching(pattern: &str) -> Vec<Self> {
+    pub fn matching(pattern: &str) -> Vec<Self> {
         static NAMES: LazyLock<Vec<(Action, String)>> = LazyLock::new(|| {
             let named =
                 |action: &Action| (*action, format!("{}:{}", action.service(), action.name().to_ascii_lowercase()));
