@@ -88,6 +88,10 @@ impl NewBucket {
     }
 }
 
+async fn has_key(services: &Services, name: &str) -> Result<bool> {
+    Ok(services.encryption.keys().await?.iter().any(|key| key.name == name))
+}
+
 async fn store_built_in_policies(services: &Services) -> Result<()> {
     for name in policy::BUILT_IN {
         let document = policy::stored(&policy::built_in(name).unwrap_or_default());
@@ -140,9 +144,12 @@ impl Setup {
             set.await.with_context(|| format!("add webhook {name}"))?;
         }
         if let Some(name) = &self.named_key
-            && !services.encryption.keys().await?.iter().any(|key| key.name == *name)
+            && !has_key(services, name).await?
+            && let Err(error) = services.encryption.create_key(name, None, None).await
+            // Another host of the list may have been faster.
+            && !has_key(services, name).await?
         {
-            services.encryption.create_key(name, None, None).await.with_context(|| format!("create key {name}"))?;
+            return Err(error).with_context(|| format!("create key {name}"));
         }
         Ok(())
     }

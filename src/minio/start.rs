@@ -18,7 +18,7 @@ use onggi_services::Secret;
 
 use crate::Endpoints;
 use crate::hosts::Hosts;
-use crate::setup::{NewBucket, Setup};
+use crate::setup::{DEFAULT_CREDENTIAL, NewBucket, Setup};
 use crate::start::environment::Environment;
 use crate::start::volumes::{Several, Volumes};
 
@@ -29,6 +29,8 @@ const CONSOLE_PORT: u16 = 9001;
 /// Hosts of a list reach each other at the S3 port plus this, so that the port is the same after each start.
 const PEER_PORT_OFFSET: u16 = 10_000;
 const ANY_LOCAL_PORT: &str = "127.0.0.1:0";
+/// Origins of settings that Onggi's own variables do not override, because its image sets those.
+const DECISIVE: [&str; 4] = ["the directories", "--address", "--console-address", "MINIO_BROWSER"];
 
 #[derive(Debug, Parser)]
 #[command(name = "minio", about = "Onggi, started with MinIO's arguments", args_override_self = true)]
@@ -77,11 +79,11 @@ impl Settings {
         self.0.push((origin.to_owned(), path.to_owned(), value.to_string()));
     }
 
-    /// Onggi's own variables take precedence.
+    /// Onggi's own variables take precedence, except over directories and addresses that were given.
     fn into_inputs(mut self, environment: Vec<(String, String)>) -> Inputs {
         for key in Config::keys() {
             if environment.iter().any(|(name, _)| *name == key.environment_variable()) {
-                self.0.retain(|(_, path, _)| *path != key.path());
+                self.0.retain(|(origin, path, _)| *path != key.path() || DECISIVE.contains(&origin.as_str()));
             }
         }
         Inputs { file: None, environment, flags: self.0 }
@@ -99,7 +101,7 @@ impl Start {
         // The entry script of MinIO's image takes the command with and without its name.
         let name_at = [1, 0].into_iter().find(is_minio);
         let words = &arguments[name_at.unwrap_or(0)..];
-        match Arguments::try_parse_from(words) {
+        match Arguments::try_parse_from(words.iter().map(with_two_dashes)) {
             Ok(parsed) if name_at.is_some() || !is_own => Some(Self::new(parsed, environment().into_iter().collect())),
             Err(error) if name_at.is_some() && !is_own && error.use_stderr() => {
                 words.iter().any(|word| word == "server").then(|| Err(error.into()))
@@ -115,12 +117,14 @@ impl Start {
             true => volumes.split_whitespace().collect(),
             false => arguments.directories.iter().map(String::as_str).collect(),
         };
-        let s3 = arguments.address.clone().or(environment.take("MINIO_ADDRESS")).unwrap_or(format!(":{S3_PORT}"));
-        let s3 = address(&s3).context("--address")?;
+        let given = arguments.address.clone().or(environment.take("MINIO_ADDRESS"));
+        let origin = if given.is_some() { "--address" } else { "MinIO's defaults" };
+        let s3 = address(&given.unwrap_or(format!(":{S3_PORT}"))).context("--address")?;
+        settings.set(origin, "s3.listen", s3);
         let Volumes { directories, several } = Volumes::parse(&patterns, s3)?;
         let data_dirs: Vec<String> = directories.iter().map(|directory| data_dir(directory)).collect::<Result<_>>()?;
-        settings.set("the arguments", "data_dir", &data_dirs[0]);
-        settings.set("the arguments", "storage.more_data_dirs", data_dirs[1..].join(","));
+        settings.set("the directories", "data_dir", &data_dirs[0]);
+        settings.set("the directories", "storage.more_data_dirs", data_dirs[1..].join(","));
         if arguments.json {
             settings.set("--json", "observability.log_format", "json");
         }
@@ -140,22 +144,37 @@ impl Start {
                 Setup { hosts: Some(hosts), ..setup }
             }
         };
+        ensure!(
+            setup.root.secret.expose() != DEFAULT_CREDENTIAL || data_dirs[0].ends_with(OWN_FOLDER),
+            "{} was made with Onggi's own command line, and would get MinIO's default password: write --data-dir before \
+             it, or set MINIO_ROOT_USER and MINIO_ROOT_PASSWORD",
+            data_dirs[0]
+        );
         setup.has_provider = outside::openid(&mut environment, &mut settings, &mut ignored)?;
         outside::web_origin(&mut environment, &mut settings, &mut ignored);
         outside::audit(&mut environment, &mut settings, &mut ignored)?;
         setup.buckets.extend(folders(&directories[0], &mut ignored));
         let master_key = environment.master_key(&mut setup)?;
-        if master_key.is_some() && Path::new(&data_dirs[0]).join("master-key").exists() {
+        let with_key = data_dirs.iter().find(|data_dir| Path::new(data_dir).join("master-key").exists());
+        if let Some(data_dir) = with_key.filter(|_| master_key.is_some()) {
             bail!(
                 "MINIO_KMS_SECRET_KEY would not protect this store, which was first started without it, and has its \
-                 master key in {}: start without the variable, and see `onggi admin master-key`",
-                data_dirs[0]
+                 master key in {data_dir}: start without the variable, and see `onggi admin master-key`"
             );
         }
         ignored.extend(environment.rest()?);
         let endpoints = Endpoints::new(Setup { is_plain, ..setup });
         Ok(Self { inputs: settings.into_inputs(variables), endpoints, ignored, master_key })
     }
+}
+
+/// Go's programs also take `-address`.
+fn with_two_dashes(word: &OsString) -> OsString {
+    const LONG: [&str; 7] = ["address", "console-address", "certs-dir", "config-dir", "json", "quiet", "anonymous"];
+    let is_long = |text: &&str| {
+        text.strip_prefix('-').and_then(|flag| flag.split('=').next()).is_some_and(|name| LONG.contains(&name))
+    };
+    word.to_str().filter(is_long).map_or_else(|| word.clone(), |text| format!("-{text}").into())
 }
 
 /// Sets the address for the other hosts. Returns how many hosts may fail at once.
@@ -190,6 +209,7 @@ fn data_dir(directory: &Path) -> Result<String> {
     );
     // A store that was made with Onggi's own command line.
     let is_own = ["drive.json", "rocks/CURRENT"].iter().any(|file| directory.join(file).exists());
+    let is_own = is_own && !directory.join(OWN_FOLDER).exists();
     Ok(if is_own { directory.to_owned() } else { directory.join(OWN_FOLDER) }.display().to_string())
 }
 
@@ -216,17 +236,18 @@ fn listen(
     environment: &mut Environment,
     settings: &mut Settings,
 ) -> Result<bool> {
-    let console = match arguments.console_address.clone().or(environment.take("MINIO_CONSOLE_ADDRESS")) {
+    let given = arguments.console_address.clone().or(environment.take("MINIO_CONSOLE_ADDRESS"));
+    let origin = if given.is_some() { "--console-address" } else { "MinIO's defaults" };
+    let console = match given {
         Some(console) => address(&console).context("--console-address")?,
         None if s3.port() == S3_PORT && TcpListener::bind((s3.ip(), CONSOLE_PORT)).is_ok() => {
             SocketAddr::new(s3.ip(), CONSOLE_PORT)
         }
         None => SocketAddr::new(s3.ip(), 0),
     };
-    settings.set("--address", "s3.listen", s3);
     match environment.switch("MINIO_BROWSER")? {
         Some(false) => settings.set("MINIO_BROWSER", "web.listen", ANY_LOCAL_PORT),
-        _ => settings.set("--console-address", "web.listen", console),
+        _ => settings.set(origin, "web.listen", console),
     }
     // MinIO has no third port, so another program may have any.
     settings.set("the arguments", "cluster.peer_listen", ANY_LOCAL_PORT);

@@ -8,9 +8,11 @@ use std::path::Path;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use onggi_admin::root_credentials::{ACCESS_KEY_VARIABLE, SECRET_KEY_VARIABLE};
 use onggi_base::text;
 use onggi_cluster::metadata::named_key::is_key_name;
 use onggi_cluster::metadata::notification::is_target_name;
+use onggi_services::accounts::check_password;
 use onggi_services::{KeyPair, Secret};
 use ring::hmac;
 
@@ -50,12 +52,15 @@ const PROTECTING: [(&str, &str); 9] = [
 pub struct Environment {
     variables: BTreeMap<String, String>,
     home: Option<String>,
+    /// Root's key in Onggi's own variables.
+    own_root: Option<(String, String)>,
 }
 
 impl Environment {
     pub fn new(all: &[(String, String)]) -> Result<Self> {
-        let home = all.iter().find(|(name, _)| name == "HOME").map(|(_, home)| home.clone());
-        let mut environment = Self { variables: all.iter().cloned().collect(), home };
+        let value = |wanted: &str| all.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.clone());
+        let own_root = value(ACCESS_KEY_VARIABLE).zip(value(SECRET_KEY_VARIABLE));
+        let mut environment = Self { variables: all.iter().cloned().collect(), home: value("HOME"), own_root };
         if let Some(path) = environment.take("MINIO_CONFIG_ENV_FILE") {
             let text = read(Path::new(&path)).context("MINIO_CONFIG_ENV_FILE")?;
             environment.variables.extend(text.lines().filter_map(assignment));
@@ -151,10 +156,16 @@ impl Environment {
         let password = self.secret("MINIO_ROOT_PASSWORD")?.or(self.secret("MINIO_SECRET_KEY")?);
         let (user, password) = match (user, password) {
             (Some(user), Some(password)) => (user, password),
-            (None, None) => (DEFAULT_CREDENTIAL.to_owned(), DEFAULT_CREDENTIAL.to_owned()),
+            (None, None) => {
+                self.own_root.take().unwrap_or_else(|| (DEFAULT_CREDENTIAL.to_owned(), DEFAULT_CREDENTIAL.to_owned()))
+            }
             _ => bail!("MINIO_ROOT_USER and MINIO_ROOT_PASSWORD belong together: set both"),
         };
-        key_pair(user, password).map_err(|part| anyhow!(part.problem("MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD")))
+        let root =
+            key_pair(user, password).map_err(|part| anyhow!(part.problem("MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD")))?;
+        // Later, root's old key would already be gone.
+        check_password("root", &root.secret).context("MINIO_ROOT_PASSWORD")?;
+        Ok(root)
     }
 
     fn given_parity(&mut self) -> Result<Option<usize>> {

@@ -53,6 +53,29 @@ fn arguments_and_variables_become_settings() {
 }
 
 #[test]
+fn the_variables_of_the_image_do_not_move_the_data_or_the_ports() {
+    let image =
+        [("ONGGI_DATA_DIR", "/data"), ("ONGGI_S3_LISTEN", "0.0.0.0:9000"), ("ONGGI_WEB_LISTEN", "0.0.0.0:9001")];
+    let settings = check(&format!("{LOCAL} -console-address 127.0.0.1:2"), &image);
+    for line in ["data_dir = /none/.onggi\n", "s3.listen = 127.0.0.1:1\n", "web.listen = 127.0.0.1:2\n"] {
+        assert!(settings.contains(line), "{settings}");
+    }
+    assert!(check(LOCAL, &image).contains("web.listen = 0.0.0.0:9001\n"));
+}
+
+#[test]
+fn root_gets_no_password_that_nobody_meant_or_that_cannot_be_set() {
+    let data = tempfile::tempdir().unwrap();
+    std::fs::write(data.path().join("drive.json"), "").unwrap();
+    let command = format!("onggi server {} --address 127.0.0.1:1", data.path().display());
+    assert!(check(&command, &[]).contains("would get MinIO's default password"));
+    let own = [("ONGGI_ROOT_ACCESS_KEY", "operator"), ("ONGGI_ROOT_SECRET_KEY", "a-password")];
+    assert_eq!(start(&command, &own).unwrap().unwrap().endpoints.setup.root.access_key, "operator");
+    let short = [("MINIO_ROOT_USER", "operator"), ("MINIO_ROOT_PASSWORD", "pässwör")];
+    assert!(check(LOCAL, &short).contains("at least 8 characters"));
+}
+
+#[test]
 fn what_would_have_protected_something_stops_the_start() {
     for (name, value) in [
         ("MINIO_KMS_KES_ENDPOINT", "https://kes.example"),
