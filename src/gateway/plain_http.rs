@@ -1,12 +1,13 @@
 //! The web port without TLS (`web.plain_http`).
 //! Owns: what is served that way, and the session's cookie, which browsers accept only under another name.
-//! Invariant: no drive, share link or OAuth token is served over plain HTTP.
+//! Invariant: no drive, share link, app password or OAuth token is served over plain HTTP.
 
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use http::header::{COOKIE, SET_COOKIE};
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use onggi_base::observability::access;
+use onggi_services::BucketName;
 use onggi_web::auth::COOKIE_NAME;
 use serde_json::json;
 
@@ -17,8 +18,12 @@ const SERVED: [&str; 8] = ["healthz", "readyz", "metrics", "admin", "account", "
 /// Stands before the cookie's name. The S3 port still finds that name, and removes the cookie.
 const PREFIX: &str = "plain";
 
-pub fn refusal(operation: OperationName) -> Option<Response> {
-    if SERVED.contains(&operation.0) {
+pub fn refusal(operation: OperationName, method: &Method, path: &str) -> Option<Response> {
+    let bucket = path.strip_prefix("/account/buckets/").and_then(|rest| rest.split('/').next()).unwrap_or("");
+    // No bucket's name needs percent-encoding.
+    let is_of_drive = bucket.contains('%') || BucketName::parse(bucket).is_ok_and(|name| name.is_of_drive());
+    let makes_app_password = method == Method::POST && path == "/account/app_passwords";
+    if SERVED.contains(&operation.0) && !is_of_drive && !makes_app_password {
         return None;
     }
     access::fails_with("needs_https");

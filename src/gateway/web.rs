@@ -149,7 +149,7 @@ impl Api for Web {
         if is_plain {
             plain_http::read_cookie(request.headers_mut());
         }
-        let refusal = is_plain.then(|| plain_http::refusal(name)).flatten();
+        let refusal = is_plain.then(|| plain_http::refusal(name, request.method(), request.uri().path())).flatten();
         let mut response = match refusal.or_else(|| self.cors.preflight(&request)) {
             Some(answer) => answer,
             None => {

@@ -1,7 +1,8 @@
 //! MinIO's admin API, as far as scripts use it. Its users, groups and policies are the IAM identities of the caller's
 //! account, and its service accounts are access keys.
 //! Owns: the table of calls, and who may make them.
-//! Invariant: a limited key gets in only if it is the own key of an IAM user, and that user's policies name the call.
+//! Invariant: only the accounts of administrators get in; a limited key only if it is the own key of an IAM user, and that
+//! user's policies name the call.
 
 mod groups;
 mod keys;
@@ -16,7 +17,7 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Request, StatusCode};
 use onggi_base::observability::access;
 use onggi_cluster::id::UserId;
-use onggi_cluster::metadata::account::iam::{IamChange, IamKind, IamPolicy, IamUserRecord, ListIdentities};
+use onggi_cluster::metadata::account::iam::{IamChange, IamKind, IamPolicy, IamUserRecord, KeyRights, ListIdentities};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_gateway::extension::Inside;
 use onggi_gateway::unread_body::RequestBody;
@@ -66,6 +67,11 @@ pub async fn answer(endpoints: &Endpoints, request: Request<RequestBody>, inside
     let proven = endpoints.authenticator.authenticate(signed, look_up).await?;
     let (principal, secret) = principal.zip(secret).ok_or_else(Fault::denied)?;
     access::is_asked_by(&principal.name);
+    // A presigned URL for an object in a bucket `minio` can have the path of a call. And only administrators may choose
+    // the names of keys, or make keys of an account's owner without its password.
+    if proven.presigned || !is_operator(&principal) {
+        return Err(Fault::denied());
+    }
     let (account, caller) = (principal.user, Caller::of(inside.services, principal).await?);
     let body = request_body::RequestBody::new(body, proven.body).into_document(headers, DocumentProof::IfSent).await?;
     let call = Call { endpoints, inside, identity: &inside.services.identity, caller, account, secret, query, body };
@@ -211,7 +217,12 @@ impl Caller {
         // Sessions and service accounts may have further limits, which they must not escape.
         let is_own_key = |name: &&str| *name == principal.access_key && limits.session_token.is_none();
         let name = limits.identity.as_ref().map(|identity| identity.name.as_str()).filter(is_own_key);
-        let user = services.identity.iam_identity(principal.user, name.ok_or_else(Fault::denied)?).await?;
+        let name = name.ok_or_else(Fault::denied)?;
+        // A user can be renamed to the name of its service account.
+        if services.identity.access_key(name).await?.rights != Some(KeyRights::IamUser(name.to_owned())) {
+            return Err(Fault::denied());
+        }
+        let user = services.identity.iam_identity(principal.user, name).await?;
         let rights = Some(AdminRights::of(user.policies.iter().map(|policy| policy.document.as_str())));
         Ok(Self { principal, rights })
     }
@@ -223,11 +234,7 @@ impl Caller {
 
     /// For calls about the whole cluster.
     pub fn require_operator(&self, action: &str) -> Result<()> {
-        if self.principal.admin || self.principal.user == UserId::ROOT {
-            self.require(action)
-        } else {
-            Err(Fault::denied())
-        }
+        if is_operator(&self.principal) { self.require(action) } else { Err(Fault::denied()) }
     }
 
     /// For calls about `user`, who needs no Allow for them.
@@ -237,6 +244,10 @@ impl Caller {
             _ => self.require(action),
         }
     }
+}
+
+fn is_operator(principal: &Principal) -> bool {
+    principal.admin || principal.user == UserId::ROOT
 }
 
 /// Returns `None` where the error says that there is no such thing.

@@ -99,7 +99,9 @@ impl AccountService {
     async fn account_by_name(&self, name: &str) -> Result<Option<Account>> {
         let name = name.to_owned();
         let account = self.metadata.read_system(move |view| {
-            let is_roots = |key: &AccessKeyRecord| key.user == UserId::ROOT && key.description == identity::ROOT_KEY;
+            let is_roots = |key: &AccessKeyRecord| {
+                key.enabled && key.user == UserId::ROOT && key.description == identity::ROOT_KEY
+            };
             let root = account::query::access_key(view, name.trim())?.filter(is_roots);
             let root = root.map(|key| account::query::user(view, key.user)).transpose()?.flatten();
             let Some(user) = user_name::find(view, &name)?.or(root) else { return Ok(None) };

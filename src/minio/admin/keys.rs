@@ -71,7 +71,7 @@ impl Terms {
         }
     }
 
-    /// A policy without statements, and a date of 1970, remove the limit.
+    /// A policy that has nothing, not even a version, and a date of 1970, remove the limit.
     fn with(mut self, fields: &Fields) -> Result<Self> {
         let document = match &fields.policy {
             Value::String(text) if text.is_empty() => Value::Null,
@@ -79,8 +79,8 @@ impl Terms {
             document => document.clone(),
         };
         if !document.is_null() {
-            let is_empty =
-                document.is_object() && document.get("Statement").is_none_or(|all| all.is_null() || *all == json!([]));
+            let is_nothing = |value: &Value| value.is_null() || value.as_str() == Some("") || *value == json!([]);
+            let is_empty = document.as_object().is_some_and(|elements| elements.values().all(is_nothing));
             self.policy = (!is_empty).then(|| policy::stored(&document)).transpose()?;
         }
         if let Some(date) = fields.expiration.as_deref().filter(|date| !date.starts_with("0001-")) {
@@ -153,7 +153,8 @@ impl Call<'_> {
 
     /// Returns the user that a request names. No name stands for the caller.
     async fn target(&self, name: &str, action: &str) -> Result<Option<String>> {
-        let is_owner = name == self.owner() || name == self.caller.principal.name;
+        // An IAM user may have the owner's name, and must not get a key with the owner's rights.
+        let is_owner = (name == self.owner() || name == self.caller.principal.name) && self.find(name).await?.is_none();
         let user = match (name.is_empty(), &self.caller.rights) {
             (true, Some(_)) => Some(self.caller.principal.access_key.as_str()),
             (true, None) => None,
@@ -294,5 +295,23 @@ impl Call<'_> {
             users.insert(user.unwrap_or_else(|| self.owner().to_owned()), json!({"serviceAccounts": keys}));
         }
         self.sealed_reply(&users.into()).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::{Fields, Terms};
+
+    #[test]
+    fn a_policy_that_is_not_understood_does_not_remove_the_limit() {
+        let with = |policy: Value| {
+            let limited = Terms { policy: Some("{}".to_owned()), ..Terms::default() };
+            limited.with(&Fields { policy, ..Fields::default() }).ok().map(|terms| terms.policy)
+        };
+        assert_eq!(with(json!({"Version": "", "Statement": null})), Some(None));
+        assert_eq!(with(json!({"statement": [{"effect": "Deny"}]})), None);
+        assert_eq!(with(json!({"Version": "2012-10-17", "Statement": []})), None);
     }
 }
