@@ -42,7 +42,7 @@ pub struct ServerArguments {
     /// Region that S3 requests must be signed for [default: any]
     #[arg(long, value_name = "NAME")]
     region: Option<String>,
-    /// Address of the web page, admin API, health checks and metrics; always HTTPS [default: 127.0.0.1:9001]
+    /// Address of the web page, admin API, health checks and metrics; HTTPS [default: 127.0.0.1:9001]
     #[arg(long, value_name = "IP:PORT")]
     web_listen: Option<String>,
     /// Address for connections from other nodes; always mutual TLS [default: 127.0.0.1:9002]

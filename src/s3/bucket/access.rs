@@ -176,7 +176,6 @@ pub async fn get_bucket_policy_status(services: &Services, request: Request) -> 
 
 #[cfg(test)]
 mod tests {
-    use onggi_base::text;
     use onggi_cluster::metadata::bucket::{Ownership, PublicAccessBlock};
 
     use crate::bucket::access::{

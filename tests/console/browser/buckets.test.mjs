@@ -467,3 +467,25 @@ for (const [device, options] of Object.entries({ phone: { viewport: { width: 390
 }
 
 test('the page complained of nothing', () => ana.isContent())
+
+test('over plain HTTP, buckets work, and the page warns and offers no drive', async () => {
+  const plain = await Node.start({ settings: ['web.plain_http=true'] })
+  try {
+    const person = await browser.person()
+    const { page } = person
+    await page.goto(`${plain.web.replace('https', 'http')}/drive`)
+    await person.enter(user, 'text=This connection is not encrypted')
+    assert.equal(await page.locator('nav >> text=Trash').count(), 0)
+    assert.equal(await page.getAttribute('text=Switch to HTTPS', 'href'), `${plain.web}/drive`)
+    await page.click('nav >> text=Buckets')
+    await person.clicks('New bucket')
+    await page.fill('dialog input', 'plain')
+    await page.click('dialog >> button:text-is("Create")')
+    await page.goto(`${plain.web.replace('https', 'http')}/buckets/plain`)
+    await page.setInputFiles('input[data-role=files]', { name: 'a.txt', mimeType: 'text/plain', buffer: Buffer.from('a') })
+    await person.hasUploaded('a.txt')
+    person.isContent()
+  } finally {
+    await plain.end()
+  }
+})

@@ -16,8 +16,10 @@
   import type { IconName } from '../ui/icons'
   import IconButton from '../ui/IconButton.svelte'
   import Jar from '../ui/Jar.svelte'
+  import Notice from '../ui/Notice.svelte'
   import { t, type Word } from '../words/words'
   import Account from './Account.svelte'
+  import { isPlain, isServed, secureAddress } from './plain'
   import { bucketSearchAddress, router, searchAddress } from './route.svelte'
   import Held from '../panels/Held.svelte'
   import { ownDrive } from '../upload/door'
@@ -30,7 +32,7 @@
 
   /** Those with `isFirst` also fit in the bar of a phone. `take` handles entries that are dropped on one. */
   type Room = { page: string; address: string; word: Word; icon: IconName; isFirst?: true; take?: (entries: Entry[]) => unknown }
-  const rooms: Room[] = [
+  const allRooms: Room[] = [
     ...(untrack(() => admin) ? [{ page: 'overview', address: '/overview', word: 'nav_overview', icon: 'pulse' } as const] : []),
     { page: 'drive', address: '/drive', word: 'nav_files', icon: 'folder', isFirst: true },
     { page: 'recent', address: '/recent', word: 'nav_recent', icon: 'clock', isFirst: true },
@@ -45,6 +47,7 @@
     { page: 'access', address: '/access', word: 'nav_access', icon: 'key' },
     ...(untrack(() => admin) ? [{ page: 'server', address: '/server', word: 'nav_server', icon: 'server' } as const] : []),
   ]
+  const rooms = allRooms.filter((room) => isServed(room.page))
   let info = $state.raw<AccountInfo | null>(null)
   let accountOpen = $state(false)
   let moreOpen = $state(false)
@@ -72,10 +75,12 @@
     return () => clearInterval(timer)
   })
 
-  $effect(() => repeat(SHARES_MS, () => shared.load().then(tellOfShares, () => {})))
-  $effect(() => repeat(SHARES_MS, () => office.load()))
-  shared.belongTo(untrack(() => user))
-  void stars.load().catch(() => {})
+  if (!isPlain) {
+    $effect(() => repeat(SHARES_MS, () => shared.load().then(tellOfShares, () => {})))
+    $effect(() => repeat(SHARES_MS, () => office.load()))
+    shared.belongTo(untrack(() => user))
+    void stars.load().catch(() => {})
+  }
 
   function tellOfShares() {
     const untold = shared.takeUntold()
@@ -125,8 +130,8 @@
 <a class="skip" href="#content">{t('skip')}</a>
 <div class="shell">
   <header>
-    <a class="brand" href="/drive" aria-label={t('product')} onclick={router.follow}><Jar size={30} /><span>{t('product')}</span></a>
-    <form role="search" onsubmit={submit}>
+    <a class="brand" href={isPlain ? '/buckets' : '/drive'} aria-label={t('product')} onclick={router.follow}><Jar size={30} /><span>{t('product')}</span></a>
+    <form role="search" onsubmit={submit} style:visibility={isPlain && router.route.page !== 'bucket' ? 'hidden' : undefined}>
       <Icon name="search" size={18} />
       <input type="search" aria-label={searchText} placeholder={searchText} bind:value={query} bind:this={box} />
     </form>
@@ -147,7 +152,8 @@
   </nav>
   <main id="content" tabindex="-1">
     <Held devices={info?.held ?? []} answered={look} />
-    {@render children()}
+    {#if isPlain}<Notice tone="warn">{t('plain_http')} <a href={secureAddress()}>{t('plain_http_leave')}</a></Notice>{/if}
+    {#if isServed(router.route.page)}{@render children()}{/if}
   </main>
 </div>
 {#if moreOpen}

@@ -36,9 +36,19 @@ class Toasts {
 
 export const toasts = new Toasts()
 
+/** Browsers have no `navigator.clipboard` over plain HTTP. */
+function copyByEvent(text: string): void {
+  const fill = (event: ClipboardEvent) => (event.clipboardData?.setData('text/plain', text), event.preventDefault())
+  document.addEventListener('copy', fill)
+  const isCopied = document.execCommand('copy')
+  document.removeEventListener('copy', fill)
+  if (!isCopied) throw new Error(t('plain_http'))
+}
+
 export async function copyText(text: string): Promise<void> {
   try {
-    await navigator.clipboard.writeText(text)
+    if (isSecureContext) await navigator.clipboard.writeText(text)
+    else copyByEvent(text)
     toasts.say(t('copied'))
   } catch (error) {
     toasts.failed(error)

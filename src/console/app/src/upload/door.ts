@@ -56,7 +56,9 @@ export const intoBucket = (user: string, bucket: string, keepsVersions: boolean)
   person: user,
   keepsVersions,
   queryOf: (path, _, onConflict) => new URLSearchParams({ key: path.slice(1), if_exists: ifExists[onConflict] }),
-  proofOf: async (file) => {
+  proofOf: async (file): Promise<Record<string, string>> => {
+    // Browsers compute no hashes for a page over plain HTTP.
+    if (!isSecureContext) return {}
     const digest = new Uint8Array(await crypto.subtle.digest('SHA-256', await file.arrayBuffer()))
     return { 'X-Amz-Checksum-Sha256': btoa(String.fromCharCode(...digest)) }
   },

@@ -500,6 +500,8 @@ export const en = {
   access_made_by: 'made by the admin {name}',
   access_of_iam_user: 'rights of the IAM user {name}',
 
+  plain_http: 'This connection is not encrypted: others in the network can read your password. Drives need HTTPS.',
+  plain_http_leave: 'Switch to HTTPS',
   server_denied: 'Only administrators can open this page.',
   server_of: 'Server “{name}”',
   server_down: 'down',

@@ -479,6 +479,8 @@ export const ko: Table = {
   access_made_by: '관리자 {name} 님이 만듦',
   access_of_iam_user: 'IAM 사용자 {name}의 권한',
 
+  plain_http: '이 연결은 암호화되지 않아 같은 네트워크의 다른 사람이 비밀번호를 볼 수 있습니다. 드라이브는 HTTPS가 필요합니다.',
+  plain_http_leave: 'HTTPS로 전환',
   server_denied: '관리자만 이 페이지를 열 수 있습니다.',
   server_of: '“{name}” 서버',
   server_down: '중단됨',
