@@ -5,7 +5,7 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { digest, folder, large } from './disk.mjs'
-import { user } from './node.mjs'
+import { Node, user } from './node.mjs'
 import { s3 } from './s3.mjs'
 import { stage } from './stage.mjs'
 
@@ -479,10 +479,10 @@ test('over plain HTTP, buckets work, and the page warns and offers no drive', as
     assert.equal(await page.getAttribute('text=Switch to HTTPS', 'href'), `${plain.web}/drive`)
     await page.click('nav >> text=Buckets')
     await person.clicks('New bucket')
-    await page.fill('dialog input', 'plain')
+    await page.fill('dialog input:not([type=checkbox])', 'plain')
     await page.click('dialog >> button:text-is("Create")')
-    await page.goto(`${plain.web.replace('https', 'http')}/buckets/plain`)
-    await page.setInputFiles('input[data-role=files]', { name: 'a.txt', mimeType: 'text/plain', buffer: Buffer.from('a') })
+    await page.waitForSelector('h1:text-is("plain")', { state: 'attached' })
+    await page.setInputFiles('input[data-role=files]', file('a.txt', 'a'))
     await person.hasUploaded('a.txt')
     person.isContent()
   } finally {
