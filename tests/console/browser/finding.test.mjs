@@ -117,6 +117,8 @@ test('a file is shared with a person who is found while typing, is told, and edi
   await other.clicks('Save')
   await other.page.waitForSelector('text=was saved')
   const stored = async () => (await post('/files/download', { path: '/trips/jar 9.txt' })).text()
+  await other.page.waitForSelector('dialog pre:text-is("by bob")')
+  await other.clicks('Close')
   assert.equal(await stored(), 'by bob')
   const [chooser] = await Promise.all([other.page.waitForEvent('filechooser'), other.clicks('Upload a new version of jar 9.txt')])
   await chooser.setFiles({ name: 'mine.txt', mimeType: 'text/plain', buffer: Buffer.from('again') })

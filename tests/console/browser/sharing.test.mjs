@@ -144,10 +144,6 @@ test('a link shows its picture, unless that would use up its downloads', async (
   const visitor = await browser.person()
   await visitor.page.goto(await page.inputValue('dialog li input'))
   await visitor.page.waitForFunction(() => document.querySelector('main img')?.naturalWidth > 0)
-  await visitor.clicks('Preview')
-  await visitor.page.waitForSelector('dialog img')
-  await visitor.page.goBack()
-  await visitor.page.waitForSelector('dialog', { state: 'detached' })
 
   await ana.clicks('Edit')
   await page.locator('dialog li').getByLabel('Maximum number of downloads').fill('2')
@@ -156,6 +152,10 @@ test('a link shows its picture, unless that would use up its downloads', async (
   await visitor.page.reload({ waitUntil: 'networkidle' })
   const [download] = await Promise.all([visitor.page.waitForEvent('download'), visitor.page.click('a:has-text("Download")')])
   assert.deepEqual([await download.failure(), await visitor.page.locator('main img').count()], [null, 0])
+  await visitor.clicks('Preview')
+  await visitor.page.waitForSelector('dialog img')
+  await visitor.page.goBack()
+  await visitor.page.waitForSelector('dialog', { state: 'detached' })
   visitor.isContent()
 })
 

@@ -6,7 +6,6 @@
   import Shell from './app/Shell.svelte'
   import Drive from './pages/Drive.svelte'
   import Share from './pages/Share.svelte'
-  import Shared from './pages/Shared.svelte'
   import SignIn from './pages/SignIn.svelte'
   import Dialogs from './panels/Dialogs.svelte'
   import Button from './ui/Button.svelte'
@@ -55,7 +54,7 @@
     {:else if route.page === 'with-me'}
       {#await import('./pages/WithMe.svelte') then { default: WithMe }}<WithMe />{:catch error}{@render failed(error)}{/await}
     {:else if route.page === 'shared'}
-      <Shared />
+      {#await import('./pages/Shared.svelte') then { default: Shared }}<Shared />{:catch error}{@render failed(error)}{/await}
     {:else if route.page === 'devices'}
       {#await import('./pages/Devices.svelte') then { default: Devices }}<Devices />{:catch error}{@render failed(error)}{/await}
     {:else if (route.page === 'server' || route.page === 'overview') && !admin}

@@ -10,7 +10,6 @@
   import FolderPicker from './FolderPicker.svelte'
   import Keys from './Keys.svelte'
   import NameDialog from './NameDialog.svelte'
-  import Rewind from './Rewind.svelte'
 
   const open = $derived(dialogs.open)
   const close = dialogs.close
@@ -41,7 +40,8 @@
   {@const { entry } = open}
   {#await import('./Editor.svelte').catch(unloaded) then loaded}{#if loaded}<loaded.default {entry} {close} />{/if}{/await}
 {:else if open?.is === 'rewind'}
-  <Rewind folder={open.folder} {close} />
+  {@const { folder } = open}
+  {#await import('./Rewind.svelte').catch(unloaded) then loaded}{#if loaded}<loaded.default {folder} {close} />{/if}{/await}
 {:else if open?.is === 'activity'}
   {@const { folder } = open}
   {#await import('./Activity.svelte').catch(unloaded) then loaded}{#if loaded}<loaded.default {folder} {close} />{/if}{/await}
