@@ -1,1 +1,0 @@
-import{E as e,I as t,P as n,Q as r,S as i,Y as a,_t as o,m as s,n as c,x as l}from"./disclose-version-Ba8Hwo6T.js";var u=t(`<div><!></div>`);function d(t,d){let f=c(d,`tone`,3,`bad`);var p=u(),m=r(p);e(m,()=>d.children),o(p),a(()=>{l(p,1,i(f()),`svelte-z9uuly`),s(p,`role`,f()===`bad`?`alert`:`status`)}),n(t,p)}export{d as t};
