@@ -115,7 +115,7 @@ pub struct CreateKey {
     pub policy: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_ms: Option<u64>,
-    /// The key belongs to this IAM user, whose policies are its only limits.
+    /// The key belongs to this IAM user, whose policies limit it, too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub iam_user: Option<String>,
     /// A key that programs have already, instead of a new one.

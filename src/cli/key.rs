@@ -88,7 +88,8 @@ pub async fn run(client: &AdminClient, command: KeyCommand, json: bool) -> Resul
             let row = |key: &Key| {
                 let enabled = output::yes_no(key.enabled);
                 let rights = match (&key.policy, &key.iam_user) {
-                    (_, Some(name)) => format!("IAM user {name}"),
+                    (None, Some(name)) => format!("IAM user {name}"),
+                    (Some(_), Some(name)) => format!("IAM user {name}, limited"),
                     (Some(_), None) => "limited".to_owned(),
                     (None, None) => "all".to_owned(),
                 };

@@ -11,6 +11,7 @@ mod ceph;
 mod directory;
 mod listing;
 mod original;
+mod policies;
 mod report;
 mod source;
 mod users;
@@ -28,7 +29,7 @@ use onggi_base::http::xml_writer::XmlWriter;
 use onggi_client::connection::ConnectionArguments;
 use onggi_client::https::{AdminClient, authority};
 use onggi_client::store::{Call, Store, has_code, status_of, unless_missing};
-use onggi_minio_data::{Data, Secrets, expand};
+use onggi_minio_data::{Data, Secrets, ellipses};
 use onggi_s3::xml::reader::{Element, parse_tree};
 use onggi_services::{KeyPair, Secret};
 
@@ -167,8 +168,11 @@ async fn execute(admin: &AdminClient, connection: &ConnectionArguments, argument
             Source::Store(&store)
         }
         None => {
-            let paths = arguments.directories.iter().map(|pattern| expand(pattern)).collect::<Result<Vec<_>>>()?;
-            directory = Directory { data: Data::open(&paths.concat(), Secrets::from_environment()?)? };
+            let mut paths = Vec::new();
+            for pattern in &arguments.directories {
+                paths.extend(ellipses::expand(pattern)?.into_iter().map(PathBuf::from));
+            }
+            directory = Directory { data: Data::open(&paths, Secrets::from_environment()?)? };
             Source::Directory(&directory)
         }
     };

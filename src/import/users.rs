@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail};
 use http::Method;
 use onggi_admin::message::{CreateKey, CreatedKey, ExistingKey, Key, Keys, UpdateKey};
 use onggi_base::http::timestamp::{parse_iso_8601, unix_seconds};
@@ -11,27 +11,18 @@ use onggi_base::percent::segment;
 use onggi_client::https::AdminClient;
 use onggi_client::store::{Call, Store, has_code};
 use onggi_minio_data::Iam;
+use onggi_minio_data::policy::{BUILT_IN, stored};
 use onggi_s3::xml::reader::Element;
-use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::Import;
 use crate::source::Source;
+use crate::{Import, policies};
 
 const FILE_BYTES_MAX: usize = 64 << 20;
 /// The description of the keys.
 const IMPORTED: &str = "imported from MinIO";
-
-/// Where a request names a version, MinIO asks for the first action, and S3 for the second.
-const OF_VERSIONS: [(&str, &str); 5] = [
-    ("s3:GetObject", "s3:GetObjectVersion"),
-    ("s3:DeleteObject", "s3:DeleteObjectVersion"),
-    ("s3:GetObjectTagging", "s3:GetObjectVersionTagging"),
-    ("s3:PutObjectTagging", "s3:PutObjectVersionTagging"),
-    ("s3:DeleteObjectTagging", "s3:DeleteObjectVersionTagging"),
-];
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -50,6 +41,12 @@ struct Group {
 #[derive(Deserialize)]
 struct Mapping {
     policy: String,
+}
+
+impl Mapping {
+    fn names(&self) -> impl Iterator<Item = &str> {
+        self.policy.split(',')
+    }
 }
 
 #[derive(Deserialize)]
@@ -73,6 +70,9 @@ struct Export {
     of_users: BTreeMap<String, Mapping>,
     of_groups: BTreeMap<String, Mapping>,
 }
+
+/// By name: the ARN, or why the policy was not imported.
+type Policies<'a> = BTreeMap<&'a str, Result<String, String>>;
 
 struct Users<'a> {
     import: &'a Import<'a>,
@@ -120,11 +120,18 @@ pub async fn import(import: &Import<'_>, admin: &AdminClient, owner: &Owner) -> 
         known: known.keys.into_iter().map(|key| (key.access_key.clone(), key)).collect(),
     };
     import.report.settle("disabled keys", users.disable_keys().await)?;
+    let policies = users.policies().await?;
     let mut complete = BTreeSet::new();
     for (name, user) in &users.export.users {
-        let outcome = users.user(name, user).await;
+        let outcome = users.user(name, user, &policies).await;
         complete.extend(outcome.is_ok().then_some(name));
         import.report.settle(&format!("user {name}"), outcome)?;
+    }
+    for (name, group) in &users.export.groups {
+        let has_user = group.members.iter().flatten().any(|member| users.export.users.contains_key(member));
+        if group.status != "enabled" || !has_user {
+            import.report.note(&format!("group {name}"), "it is disabled or has no user, and is left out");
+        }
     }
     for (name, account) in &users.export.service_accounts {
         let outcome = users.service_account(name, account, complete.contains(&account.parent)).await;
@@ -145,6 +152,19 @@ impl Export {
             of_users: read(&zip, "user_mappings")?,
             of_groups: read(&zip, "group_mappings")?,
         })
+    }
+
+    /// Returns those that are enabled.
+    fn groups_of(&self, user: &str) -> Vec<&str> {
+        let is_member =
+            |group: &Group| group.status == "enabled" && group.members.iter().flatten().any(|member| member == user);
+        self.groups.iter().filter(|(_, group)| is_member(group)).map(|(name, _)| name.as_str()).collect()
+    }
+
+    /// With those of its groups.
+    fn policies_of(&self, user: &str) -> Vec<&str> {
+        let of_groups = self.groups_of(user).into_iter().filter_map(|group| self.of_groups.get(group));
+        self.of_users.get(user).into_iter().chain(of_groups).flat_map(Mapping::names).collect()
     }
 
     fn of_directory(iam: Iam) -> Self {
@@ -188,7 +208,8 @@ impl Users<'_> {
     fn is_enabled(&self, access_key: &str) -> bool {
         let account = self.export.service_accounts.get(access_key);
         let user = self.export.users.get(account.map_or(access_key, |account| &account.parent));
-        account.is_none_or(|account| account.status != "off") && user.is_none_or(|user| user.status == "enabled")
+        account.is_none_or(|account| !matches!(account.status.as_str(), "off" | "disabled"))
+            && user.is_none_or(|user| user.status == "enabled")
     }
 
     /// Disables what an earlier run has made, and MinIO has disabled or deleted since.
@@ -204,24 +225,35 @@ impl Users<'_> {
         Ok(())
     }
 
-    /// Returns its ARN. Fails if another policy has the name.
-    async fn policy(&self, name: &str, document: &str) -> Result<String> {
-        let (to, arn) = (&self.import.to, format!("{}:policy/{name}", self.owner.arn));
-        self.iam("CreatePolicy", &[("PolicyName", name), ("PolicyDocument", document)]).await?;
-        let versions = to.document(Call::iam("GetPolicy", &[("PolicyArn", &arn)])).await?;
-        let id = found(&versions, ["GetPolicyResult", "Policy", "DefaultVersionId"])?;
-        let stored = to.document(Call::iam("GetPolicyVersion", &[("PolicyArn", &arn), ("VersionId", id)])).await?;
-        let stored = found(&stored, ["GetPolicyVersionResult", "PolicyVersion", "Document"])?;
-        ensure!(percent_decode_str(stored).decode_utf8()? == document, "it says something else here");
-        Ok(arn)
+    /// Also those of no user, which a claim of OpenID may name.
+    async fn policies(&self) -> Result<Policies<'_>> {
+        let used: BTreeSet<&str> = self.export.users.keys().flat_map(|user| self.export.policies_of(user)).collect();
+        let mut imported = Policies::new();
+        for (name, policy) in &self.export.policies {
+            let name = name.as_str();
+            let is_used = used.contains(name);
+            let Some(document) = stored(policy).filter(|_| is_used || !BUILT_IN.contains(&name)) else { continue };
+            let arn = format!("{}:policy/{name}", self.owner.arn);
+            let outcome = policies::import(self.import.to, name, &arn, &document).await;
+            if is_used {
+                imported.insert(name, outcome.map(|()| arn).map_err(|error| format!("{error:#}")));
+            } else {
+                self.import.report.settle(&format!("policy {name}"), outcome)?;
+            }
+        }
+        Ok(imported)
     }
 
-    async fn user(&self, name: &str, user: &User) -> Result<()> {
-        let is_member =
-            |group: &Group| group.status == "enabled" && group.members.iter().flatten().any(|member| member == name);
-        self.identity("User", name, self.export.of_users.get(name)).await?;
-        for (group, _) in self.export.groups.iter().filter(|(_, group)| is_member(group)) {
-            self.identity("Group", group, self.export.of_groups.get(group))
+    async fn user(&self, name: &str, user: &User, policies: &Policies<'_>) -> Result<()> {
+        // Before any is attached, because the user may have a key from an earlier run.
+        for policy in self.export.policies_of(name) {
+            if let Some(Err(why)) = policies.get(policy) {
+                bail!("policy {policy}: {why}");
+            }
+        }
+        self.identity("User", name, self.export.of_users.get(name), policies).await?;
+        for group in self.export.groups_of(name) {
+            self.identity("Group", group, self.export.of_groups.get(group), policies)
                 .await
                 .with_context(|| format!("group {group}"))?;
             self.iam("AddUserToGroup", &[("UserName", name), ("GroupName", group)]).await?;
@@ -231,14 +263,13 @@ impl Users<'_> {
     }
 
     /// Makes a `User` or a `Group` with its policies.
-    async fn identity(&self, kind: &str, name: &str, policies: Option<&Mapping>) -> Result<()> {
+    async fn identity(&self, kind: &str, name: &str, mapping: Option<&Mapping>, policies: &Policies<'_>) -> Result<()> {
         let named = (&*format!("{kind}Name"), name);
         self.iam(&format!("Create{kind}"), &[named]).await?;
-        for policy in policies.iter().flat_map(|mapping| mapping.policy.split(',')) {
+        for policy in mapping.into_iter().flat_map(Mapping::names) {
             // MinIO ignores a name without a policy, too.
-            let Some(document) = self.export.policies.get(policy).and_then(for_s3) else { continue };
-            let arn = self.policy(policy, &document).await.with_context(|| format!("policy {policy}"))?;
-            self.iam(&format!("Attach{kind}Policy"), &[named, ("PolicyArn", &arn)]).await?;
+            let Some(Ok(arn)) = policies.get(policy) else { continue };
+            self.iam(&format!("Attach{kind}Policy"), &[named, ("PolicyArn", arn.as_str())]).await?;
         }
         Ok(())
     }
@@ -254,17 +285,14 @@ impl Users<'_> {
     async fn service_account(&self, name: &str, account: &ServiceAccount, has_parent: bool) -> Result<()> {
         let expires_s = account.expiration.as_deref().and_then(parse_iso_8601).filter(|expires_s| *expires_s > 0);
         if expires_s.is_some_and(|expires_s| expires_s <= unix_seconds(std::time::SystemTime::now())) {
+            self.import.report.note(name, "the key has expired, and is left out");
             return Ok(());
         }
-        let mut key = CreateKey { expires_ms: expires_s.map(|expires_s| expires_s * 1000), ..CreateKey::default() };
-        let has_policy =
-            account.session_policy["Statement"].as_array().is_some_and(|statements| !statements.is_empty());
+        let (policy, expires_ms) = (stored(&account.session_policy), expires_s.map(|expires_s| expires_s * 1000));
+        let mut key = CreateKey { policy, expires_ms, ..CreateKey::default() };
         let parent = self.export.users.get(&account.parent);
         match parent {
             Some(_) if !has_parent => bail!("its user {} was not imported", account.parent),
-            Some(_) if has_policy => {
-                bail!("a key cannot have both its own policy and its user's: make it with `key create --existing`")
-            }
             Some(_) => key.iam_user = Some(account.parent.clone()),
             None if account.parent != self.root => {
                 bail!(
@@ -276,8 +304,7 @@ impl Users<'_> {
             // As root's, it has what its policy allows.
             None => {
                 let all = json!({ "Statement": [{ "Effect": "Allow", "Action": ["s3:*"], "Resource": ["*"] }] });
-                let policy = for_s3(if has_policy { &account.session_policy } else { &all });
-                key.policy = Some(policy.context("its policy allows nothing in S3")?);
+                key.policy = key.policy.take().or_else(|| stored(&all));
             }
         }
         self.key(name, &account.secret_key, key).await
@@ -299,43 +326,7 @@ impl Users<'_> {
     }
 }
 
-fn found<'a>(answer: &'a Element, path: [&str; 3]) -> Result<&'a str> {
+pub fn found<'a>(answer: &'a Element, path: [&str; 3]) -> Result<&'a str> {
     let element = path.iter().try_fold(answer, |element, name| element.child(name));
     element.map(|element| element.text.trim()).with_context(|| format!("the answer has no {}", path.join("/")))
-}
-
-/// MinIO writes lists in another order each time.
-fn sort_lists(value: &mut Value) {
-    match value {
-        Value::Array(items) => {
-            items.iter_mut().for_each(sort_lists);
-            items.sort_by_cached_key(Value::to_string);
-        }
-        Value::Object(fields) => fields.values_mut().for_each(sort_lists),
-        _ => {}
-    }
-}
-
-/// Returns the statements of a policy that are not about MinIO's administration, or `None` if there are none.
-fn for_s3(policy: &Value) -> Option<String> {
-    let is_of_minio = |action: &Value| {
-        ["admin:", "kms:", "sts:"].iter().any(|kind| action.as_str().is_some_and(|action| action.starts_with(kind)))
-    };
-    let is_for_s3 = |statement: &&Value| {
-        !statement["Action"].as_array().is_some_and(|actions| !actions.is_empty() && actions.iter().all(is_of_minio))
-    };
-    let mut statements: Vec<_> = policy["Statement"].as_array()?.iter().filter(is_for_s3).cloned().collect();
-    if statements.is_empty() {
-        return None;
-    }
-    let denials = statements.iter_mut().filter(|statement| statement["Effect"] == "Deny");
-    for actions in denials.filter_map(|statement| statement.get_mut("Action")?.as_array_mut()) {
-        let more = OF_VERSIONS.iter().filter(|(action, _)| actions.contains(&json!(action)));
-        actions.extend(more.map(|(_, of_version)| json!(of_version)).collect::<Vec<_>>());
-    }
-    // MinIO asks for no permission to use a named key.
-    statements.push(json!({ "Effect": "Allow", "Action": ["kms:Decrypt", "kms:GenerateDataKey"], "Resource": "*" }));
-    let mut document = json!({ "Version": "2012-10-17", "Statement": statements });
-    sort_lists(&mut document);
-    Some(document.to_string())
 }

@@ -81,20 +81,44 @@ impl Key {
         Ok(opened)
     }
 
-    /// Fragments count from 1. Each authenticates whether it is the last one, and the tag of an empty fragment 0.
     pub fn open_sio(self, cipher: Cipher, nonce: &[u8], sealed: &[u8]) -> Result<Vec<u8>> {
-        let nonce_of = |count: u32| [nonce, &count.to_le_bytes()].concat();
-        let first = Nonce::try_assume_unique_for_key(&nonce_of(0)).map_err(|_| anyhow!("its nonce is damaged"))?;
-        let tag = self.for_cipher(cipher)?.seal_in_place_separate_tag(first, Aad::empty(), &mut []);
-        let tag = tag.map_err(|_| anyhow!("the cipher has failed"))?;
-        let (mut fragments, mut opened) =
-            ((1..).zip(sealed.chunks(SIO_PAYLOAD_BYTES + TAG_BYTES)).peekable(), Vec::new());
-        while let Some((count, fragment)) = fragments.next() {
-            let associated = [&[if fragments.peek().is_none() { LAST } else { 0 }], tag.as_ref()].concat();
-            opened.extend(self.open(cipher, &nonce_of(count), &associated, fragment.to_vec())?);
+        ensure!(!sealed.is_empty(), "its encrypted data ends too early");
+        let (last, mut opened) = ((sealed.len() - 1) / (SIO_PAYLOAD_BYTES + TAG_BYTES), Vec::new());
+        for (at, fragment) in sealed.chunks(SIO_PAYLOAD_BYTES + TAG_BYTES).enumerate() {
+            let associated = self.sio_associated(cipher, nonce, at == last)?;
+            opened.extend(self.open(cipher, &sio_nonce(nonce, at + 1)?, &associated, fragment.to_vec())?);
         }
         Ok(opened)
     }
+
+    pub fn seal_sio(self, cipher: Cipher, nonce: &[u8], text: &[u8]) -> Result<Vec<u8>> {
+        let (last, mut sealed) = (text.len().saturating_sub(1) / SIO_PAYLOAD_BYTES, Vec::new());
+        for at in 0..=last {
+            let fragment = text[at * SIO_PAYLOAD_BYTES..text.len().min((at + 1) * SIO_PAYLOAD_BYTES)].to_vec();
+            let associated = self.sio_associated(cipher, nonce, at == last)?;
+            sealed.extend(self.seal(cipher, &sio_nonce(nonce, at + 1)?, &associated, fragment)?);
+        }
+        Ok(sealed)
+    }
+
+    /// Each fragment authenticates whether it is the last one, and the tag of an empty fragment 0.
+    fn sio_associated(self, cipher: Cipher, nonce: &[u8], is_last: bool) -> Result<Vec<u8>> {
+        let mut associated = vec![if is_last { LAST } else { 0 }];
+        associated.extend(self.seal(cipher, &sio_nonce(nonce, 0)?, &[], Vec::new())?);
+        Ok(associated)
+    }
+
+    fn seal(self, cipher: Cipher, nonce: &[u8], associated: &[u8], mut text: Vec<u8>) -> Result<Vec<u8>> {
+        let nonce = Nonce::try_assume_unique_for_key(nonce).map_err(|_| anyhow!("its nonce is damaged"))?;
+        let sealed = self.for_cipher(cipher)?.seal_in_place_append_tag(nonce, Aad::from(associated), &mut text);
+        sealed.map_err(|_| anyhow!("the cipher has failed"))?;
+        Ok(text)
+    }
+}
+
+/// Fragments with a payload count from 1.
+fn sio_nonce(of_stream: &[u8], count: usize) -> Result<Vec<u8>> {
+    Ok([of_stream, u32::try_from(count)?.to_le_bytes().as_slice()].concat())
 }
 
 /// Returns the size of what a DARE stream of this size contains.

@@ -10,7 +10,6 @@ use serde_json::Value;
 
 /// The folder of MinIO's own files.
 pub const SYSTEM: &str = ".minio.sys";
-const DISKS_MAX: usize = 10_000;
 const BUCKETS_MAX: usize = 1_000_000;
 const JSON_BYTES_MAX: u64 = 8 << 20;
 
@@ -44,22 +43,6 @@ enum Format {
 /// Returns whether MinIO has formatted the directory.
 pub fn holds_data(directory: &Path) -> bool {
     directory.join(SYSTEM).join("format.json").exists()
-}
-
-/// Expands ellipses as MinIO does: `/disk{1...4}`, or `{01...16}` with leading zeros.
-pub fn expand(pattern: &str) -> Result<Vec<PathBuf>> {
-    let (mut paths, mut rest) = (vec![String::new()], pattern);
-    while let Some((before, after)) = rest.split_once("...")
-        && let (Some((text, first)), Some((last, after))) = (before.rsplit_once('{'), after.split_once('}'))
-    {
-        let range = first.parse::<usize>().ok().zip(last.parse::<usize>().ok()).filter(|(first, last)| first <= last);
-        let (from, to) = range.with_context(|| format!("`{pattern}` has no range like {{1...4}}"))?;
-        ensure!(to - from < DISKS_MAX / paths.len(), "`{pattern}` names more than {DISKS_MAX} directories");
-        let digits = if first.starts_with('0') && first.len() > 1 { last.len().min(20) } else { 0 };
-        paths = paths.iter().flat_map(|path| (from..=to).map(move |at| format!("{path}{text}{at:0digits$}"))).collect();
-        rest = after;
-    }
-    Ok(paths.into_iter().map(|path| PathBuf::from(path + rest)).collect())
 }
 
 impl Layout {
@@ -180,21 +163,5 @@ pub fn unless_absent<T>(outcome: io::Result<T>) -> io::Result<Option<T>> {
     match outcome {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
         outcome => outcome.map(Some),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ellipses_are_expanded() {
-        let names =
-            |pattern| expand(pattern).unwrap().iter().map(|path| path.display().to_string()).collect::<Vec<_>>();
-        assert_eq!(names("/a{1...2}/b{09...10}/c"), ["/a1/b09/c", "/a1/b10/c", "/a2/b09/c", "/a2/b10/c"]);
-        assert_eq!(names("/a{b}..."), ["/a{b}..."]);
-        for wrong in ["{2...1}", "{a...z}", "{0...18446744073709551615}", "{1...200}{1...200}"] {
-            assert!(expand(wrong).is_err(), "{wrong}");
-        }
     }
 }

@@ -6,20 +6,14 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::Data;
 use crate::disks::SYSTEM;
+use crate::policy::{BUILT_IN, built_in};
 use crate::walk::{Found, Walk};
 
 const BYTES_MAX: usize = 256 << 20;
-/// The policies that MinIO has without a file, as far as they are about S3.
-const BUILT_IN: [(&str, &[&str]); 4] = [
-    ("consoleAdmin", &["s3:*"]),
-    ("readonly", &["s3:GetBucketLocation", "s3:GetObject"]),
-    ("readwrite", &["s3:*"]),
-    ("writeonly", &["s3:PutObject"]),
-];
 
 #[derive(Default)]
 pub struct Iam {
@@ -55,10 +49,8 @@ pub struct ServiceAccount {
 impl Data {
     pub fn iam(&self) -> Result<Iam> {
         let (mut iam, mut bytes) = (Iam::default(), 0);
-        for (name, actions) in BUILT_IN {
-            let statement = json!({ "Effect": "Allow", "Action": actions, "Resource": ["arn:aws:s3:::*"] });
-            iam.policies.insert(name.to_owned(), json!({ "Version": "2012-10-17", "Statement": [statement] }));
-        }
+        // MinIO has them without a file.
+        iam.policies.extend(BUILT_IN.into_iter().filter_map(|name| Some((name.to_owned(), built_in(name)?))));
         for kind in ["policies", "users", "groups", "service-accounts", "policydb/users", "policydb/groups"] {
             for found in Walk::new(self.layout.clone(), &format!("{SYSTEM}/config/iam/{kind}")) {
                 let Found::Key(name) = found? else { continue };

@@ -1,13 +1,17 @@
 //! Reads the data directories of a MinIO that is not running (docs/internals/minio-data.md). Every call blocks.
+//! Also has the formats that the importer shares with `onggi-minio`: ellipses, policies and sealed texts.
 //! Invariant: files are only read, and what cannot be read is named.
 
 mod cipher;
 mod disks;
+pub mod ellipses;
 mod erasure;
 mod iam;
 mod plain;
+pub mod policy;
 mod quorum;
 mod s2;
+pub mod sealed;
 mod secrets;
 mod settings;
 mod stream;
@@ -24,8 +28,8 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 
+pub use crate::disks::holds_data;
 use crate::disks::{Layout, SYSTEM};
-pub use crate::disks::{expand, holds_data};
 pub use crate::iam::{Group, Iam, ServiceAccount, User};
 pub use crate::secrets::Secrets;
 pub use crate::settings::Settings;

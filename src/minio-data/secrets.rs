@@ -1,20 +1,16 @@
 //! MinIO's root credentials and its built-in KMS key, and the keys and files that it sealed with them.
 
 use std::collections::BTreeMap;
-use std::num::NonZeroU32;
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
-use argon2::{Algorithm, Argon2, Params};
+use anyhow::{Context, Result, anyhow, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use ring::pbkdf2;
 use serde_json::Value;
 
 use crate::cipher::{Cipher, Key};
 use crate::disks::SYSTEM;
 
 const DEFAULT_ROOT: &str = "minioadmin";
-const PBKDF2_ROUNDS: NonZeroU32 = NonZeroU32::MIN.saturating_add(8191);
 
 /// What MinIO was started with.
 #[derive(Clone)]
@@ -111,26 +107,11 @@ impl Secrets {
                 let cipher = if envelope["algorithm"] == "AES-256-GCM" { Cipher::Aes } else { Cipher::ChaCha };
                 key.open_sio(cipher, &base64_in(&envelope["nonce"])?, sealed)?
             }
-            None => self.open_with_root(file).context("MINIO_ROOT_USER and MINIO_ROOT_PASSWORD do not open it")?,
+            // Until 2021.
+            None => crate::sealed::open(&format!("{}:{}", self.root_user, self.root_password), file)
+                .context("MINIO_ROOT_USER and MINIO_ROOT_PASSWORD do not open it")?,
         };
         serde_json::from_slice(&opened).map_err(|_| anyhow!("it is no JSON"))
-    }
-
-    /// Until 2021: a salt, the kind of key and cipher, a nonce, and the stream.
-    fn open_with_root(&self, file: &[u8]) -> Result<Vec<u8>> {
-        let (head, sealed) = file.split_first_chunk::<41>().context("it is too short")?;
-        let (salt, kind, nonce) = (&head[..32], head[32], &head[33..]);
-        let (password, mut key) = (format!("{}:{}", self.root_user, self.root_password), Key([0; 32]));
-        ensure!(kind <= 2, "its format is unknown");
-        if kind == 2 {
-            pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, PBKDF2_ROUNDS, salt, password.as_bytes(), &mut key.0);
-        } else {
-            let argon2 = |costs| Argon2::new(Algorithm::Argon2id, argon2::Version::V0x13, costs);
-            Params::new(64 << 10, 1, 4, None)
-                .and_then(|costs| argon2(costs).hash_password_into(password.as_bytes(), salt, &mut key.0))
-                .map_err(|error| anyhow!("cannot derive a key: {error}"))?;
-        }
-        key.open_sio(if kind == 1 { Cipher::ChaCha } else { Cipher::Aes }, nonce, sealed)
     }
 }
 

@@ -1,129 +1,17 @@
-//! MinIO's policies: the built-in ones, how one is stored so that it means the same here, and its `admin:` actions.
+//! The `admin:` actions of MinIO's policies. Does not own: how a policy is stored (`onggi_minio_data::policy`).
 //! Invariant: only an Allow that names `admin:` actions, without a condition, opens the admin API. Any Deny that may
 //! apply closes it.
 
-use onggi_services::access::policy::Action;
-use serde_json::{Value, json};
+use onggi_minio_data::policy::list;
+pub use onggi_minio_data::policy::{BUILT_IN, built_in, shown};
+use serde_json::Value;
 
 use crate::fault::{Fault, Result};
 
-pub const BUILT_IN: [&str; 5] = ["consoleAdmin", "diagnostics", "readonly", "readwrite", "writeonly"];
-
-/// The `Sid` of statements that `stored` adds.
-const ADDED: &str = "AddedByOnggi";
-
-/// Where a request is about versions, MinIO asks for the first action, and S3 for the second.
-const OF_VERSIONS: [(Action, Action); 5] = [
-    (Action::ListBucket, Action::ListBucketVersions),
-    (Action::GetObject, Action::GetObjectVersion),
-    (Action::GetObjectTagging, Action::GetObjectVersionTagging),
-    (Action::PutObjectTagging, Action::PutObjectVersionTagging),
-    (Action::DeleteObjectTagging, Action::DeleteObjectVersionTagging),
-];
-/// The second action would get round a Deny of the first. In MinIO, only its policy makes a bucket public.
-const DENIED_TOO: [(Action, Action); 3] = [
-    (Action::DeleteObject, Action::DeleteObjectVersion),
-    (Action::PutBucketPolicy, Action::PutBucketAcl),
-    (Action::PutBucketPolicy, Action::PutBucketPublicAccessBlock),
-];
-
-pub fn built_in(name: &str) -> Option<Value> {
-    let actions: &[&str] = match name {
-        "consoleAdmin" => &["admin:*", "kms:*", "s3:*"],
-        "diagnostics" => &["admin:Prometheus", "admin:ServerInfo"],
-        "readonly" => &["s3:GetBucketLocation", "s3:GetObject"],
-        "readwrite" => &["s3:*"],
-        "writeonly" => &["s3:PutObject"],
-        _ => return None,
-    };
-    let statement = json!({"Effect": "Allow", "Action": actions, "Resource": ["arn:aws:s3:::*"]});
-    Some(json!({"Version": "2012-10-17", "Statement": [statement]}))
-}
-
 /// Returns the document to store for one of MinIO.
 pub fn stored(policy: &Value) -> Result<String> {
-    let mut statements: Vec<Value> = list(&policy["Statement"]).cloned().collect();
-    if statements.is_empty() {
-        return Err(Fault::refused("XMinioMalformedIAMPolicy", "The policy has no statement"));
-    }
-    let mut added = Vec::new();
-    for statement in statements.iter_mut().filter_map(Value::as_object_mut) {
-        // MinIO reads a policy of a bucket as that of a user, too.
-        statement.remove("Principal");
-        // Its console writes the elements that a statement does not use, too.
-        let is_unused = |name: &str, value: &Value| match name {
-            "Sid" => value == "",
-            "NotAction" | "NotResource" => value.as_array().is_some_and(Vec::is_empty),
-            "Condition" => value.as_object().is_some_and(|conditions| conditions.is_empty()),
-            _ => false,
-        };
-        statement.retain(|name, value| !is_unused(name, value));
-        let actions = statement.get("Action").cloned().unwrap_or_default();
-        let is_of_s3 = |action: &Value| action.as_str().is_none_or(|action| action == "*" || action.starts_with("s3:"));
-        if list(&actions).next().is_some() && !list(&actions).any(is_of_s3) && !statement.contains_key("NotResource") {
-            statement.entry("Resource").or_insert(json!("*"));
-        }
-        let is_deny = statement.get("Effect").is_some_and(|effect| effect == "Deny");
-        if let Some(excepted) = statement.get_mut("NotAction").filter(|_| !is_deny) {
-            let more = implied(excepted, &DENIED_TOO);
-            if !more.is_empty() {
-                *excepted = list(excepted).cloned().chain(more).collect::<Value>();
-            }
-        }
-        let more = implied(&actions, if is_deny { &DENIED_TOO[..] } else { &[] });
-        let buckets = buckets_of(statement.get("Resource").unwrap_or(&Value::Null), is_deny);
-        let mut copy = statement.clone();
-        copy.insert("Sid".to_owned(), json!(ADDED));
-        if !more.is_empty() {
-            let mut of_more = copy.clone();
-            of_more.insert("Action".to_owned(), json!(more));
-            added.push(Value::Object(of_more));
-        }
-        let is_of_bucket =
-            |action: &Action| ["Bucket", "Configuration"].iter().any(|word| action.name().contains(word));
-        if !buckets.is_empty() && (actions.is_null() || named(&actions).iter().any(is_of_bucket)) {
-            if !actions.is_null() {
-                copy.insert("Action".to_owned(), list(&actions).cloned().chain(more).collect());
-            }
-            copy.insert("Resource".to_owned(), json!(buckets));
-            added.push(Value::Object(copy));
-        }
-    }
-    // MinIO asks for no permission to use a named key.
-    added.push(
-        json!({"Sid": ADDED, "Effect": "Allow", "Action": ["kms:Decrypt", "kms:GenerateDataKey"], "Resource": "*"}),
-    );
-    statements.extend(added);
-    Ok(json!({"Version": "2012-10-17", "Statement": statements}).to_string())
-}
-
-fn named(patterns: &Value) -> Vec<Action> {
-    list(patterns).filter_map(Value::as_str).flat_map(Action::matching).collect()
-}
-
-/// Returns the actions that the patterns do not name, and stand for in MinIO.
-fn implied(patterns: &Value, besides_versions: &[(Action, Action)]) -> Vec<Value> {
-    let named = named(patterns);
-    let pairs = OF_VERSIONS.iter().chain(besides_versions);
-    let missing = pairs.filter(|(first, second)| named.contains(first) && !named.contains(second));
-    missing.map(|(_, second)| Value::String(format!("s3:{}", second.name()))).collect()
-}
-
-/// In MinIO, `BUCKET/*` also covers the bucket itself. Returns those buckets that are not among the resources.
-fn buckets_of(resources: &Value, is_deny: bool) -> Vec<String> {
-    let all: Vec<&str> = list(resources).filter_map(Value::as_str).collect();
-    // With a wildcard before its end, the pattern would also match other objects.
-    let is_safe = |bucket: &str| is_deny || !bucket.trim_end_matches('*').contains(['*', '?']);
-    let buckets = all.iter().filter_map(|resource| resource.strip_suffix("/*"));
-    let buckets = buckets.filter(|bucket| bucket.starts_with("arn:aws:s3:::") && !bucket.contains('/'));
-    buckets.filter(|bucket| is_safe(bucket) && !all.contains(bucket)).map(str::to_owned).collect()
-}
-
-/// Returns a stored document as its author wrote it.
-pub fn shown(stored: &str) -> Value {
-    let policy: Value = serde_json::from_str(stored).unwrap_or_default();
-    let statements: Vec<_> = list(&policy["Statement"]).filter(|statement| statement["Sid"] != ADDED).collect();
-    json!({"Version": "2012-10-17", "Statement": statements})
+    onggi_minio_data::policy::stored(policy)
+        .ok_or_else(|| Fault::refused("XMinioMalformedIAMPolicy", "The policy has no statement"))
 }
 
 /// What the policies of an identity say about the admin API.
@@ -157,78 +45,14 @@ impl AdminRights {
     }
 }
 
-/// Policies write a list of one as its item.
-fn list(value: &Value) -> impl Iterator<Item = &Value> {
-    match value {
-        Value::Array(items) => items.iter(),
-        Value::Null => [].iter(),
-        item => std::slice::from_ref(item).iter(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use onggi_services::ObjectKey;
-    use onggi_services::access::policy::{Access, Action, AskTarget, Policy, Requester};
     use serde_json::{Value, json};
 
-    use super::{AdminRights, BUILT_IN, built_in, shown, stored};
+    use super::{AdminRights, stored};
 
     fn policy(statements: Value) -> Value {
         json!({"Version": "2012-10-17", "Statement": statements})
-    }
-
-    #[test]
-    fn built_in_policies_are_understood_and_read_back() {
-        for policy in BUILT_IN.map(|name| built_in(name).unwrap()) {
-            let stored = stored(&policy).unwrap();
-            Policy::parse_of_identity(&stored).unwrap();
-            assert_eq!(shown(&stored), policy);
-        }
-    }
-
-    #[test]
-    fn versions_cannot_be_deleted_past_a_deny_nor_by_an_allow() {
-        let of = |effect| stored(&policy(json!({"Effect": effect, "Action": "s3:DeleteObject", "Resource": "*"})));
-        assert!(of("Deny").unwrap().contains("s3:DeleteObjectVersion"));
-        assert!(!of("Allow").unwrap().contains("s3:DeleteObjectVersion"));
-    }
-
-    /// Without a key, it asks about the bucket.
-    fn may(statements: &Value, action: Action, bucket: &str, key: &str) -> bool {
-        let policy = Policy::parse_of_identity(&stored(&policy(statements.clone())).unwrap()).unwrap();
-        let target = ObjectKey::parse(key).map_or(AskTarget::BUCKET, AskTarget::Object);
-        policy.allows(Requester { bucket, ..Requester::of(None) }, &Access::new(action, target))
-    }
-
-    #[test]
-    fn all_objects_of_a_bucket_stand_for_the_bucket_too() {
-        let of = |effect: &str, action: &str, name: &str| json!({"Effect": effect, "Action": action, "Resource": format!("arn:aws:s3:::{name}")});
-        let denied = json!([of("Allow", "s3:*", "*"), of("Deny", "s3:*", "jars/*")]);
-        assert!(!may(&denied, Action::PutBucketPolicy, "jars", "") && may(&denied, Action::ListBucket, "pots", ""));
-        assert!(may(&of("Allow", "s3:ListBucket", "jars/*"), Action::ListBucketVersions, "jars", ""));
-        assert!(!may(&of("Allow", "s3:*", "jars/a/*"), Action::ListBucket, "jars", ""));
-        assert!(!may(&of("Allow", "s3:*", "*s/*"), Action::GetObject, "pot", "jars"));
-    }
-
-    #[test]
-    fn a_version_is_withheld_with_its_object_in_every_spelling() {
-        let all = json!({"Effect": "Allow", "Action": "s3:*", "Resource": "*"});
-        for withheld in [
-            json!([all, {"Effect": "Deny", "Action": "s3:*Object", "Resource": "*"}]),
-            json!({"Effect": "Allow", "NotAction": "s3:GetObject", "Resource": "*"}),
-        ] {
-            assert!(!may(&withheld, Action::GetObjectVersion, "jars", "a"), "{withheld}");
-        }
-        let private = json!([all, {"Effect": "Deny", "Action": "s3:PutBucketPolicy", "Resource": "*"}]);
-        assert!(!may(&private, Action::PutBucketPublicAccessBlock, "jars", ""));
-    }
-
-    #[test]
-    fn empty_elements_are_ignored() {
-        let statement = json!({"Sid": "", "Effect": "Allow", "Action": ["s3:*"], "NotAction": [],
-            "Resource": ["arn:aws:s3:::jars/*"], "NotResource": [], "Condition": {}});
-        assert!(may(&statement, Action::GetObject, "jars", "a") && !may(&statement, Action::GetObject, "pots", "a"));
     }
 
     #[test]

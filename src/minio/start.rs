@@ -2,7 +2,6 @@
 //! Owns: which starts are MinIO's, the addresses, the certificates, and where the data lies.
 //! Invariant: a directory that MinIO wrote is never served as an empty store.
 
-mod ellipses;
 mod environment;
 mod outside;
 mod volumes;

@@ -208,17 +208,22 @@ def test_programs_keep_their_keys_and_rights(move):
     of_ben = json.loads(policy(reading | {"Resource": ["arn:aws:s3:::homes/ben/*"]}))
     admin.add_service_account(access_key="of-root", secret_key="of-root-secret", policy=of_ben)
     move.minio_admin("ann", "ann-secret").add_service_account(access_key="of-ann", secret_key="of-ann-secret")
-    for made in (3, 0):
+    reads_all = json.loads(policy(reading | {"Resource": ["arn:aws:s3:::homes/*"]}))
+    move.minio_admin("ann", "ann-secret").add_service_account(access_key="within", secret_key="within-secret", policy=reads_all)
+    admin.policy_add("unattached", policy=reads_all)
+    for made in (4, 0):
         report = move.run("--bucket", "homes", "--with-users", failures=1)
         assert (report["access_keys"], report["failures"][0].startswith("user odd: policy odd")) == (made, True)
 
     def client(name):
         return replace(move.server.endpoint, access_key=name, secret_key=f"{name}-secret").boto3()
 
-    for name, own, other in [("ann", "ann/a", "ben/a"), ("of-ann", "ann/a", "ben/a"), ("of-root", "ben/a", "ann/a")]:
+    for name, own, other in [("ann", "ann/a", "ben/a"), ("of-ann", "ann/a", "ben/a"), ("within", "ann/a", "ben/a"), ("of-root", "ben/a", "ann/a")]:
         client(name).get_object(Bucket="homes", Key=own)
         assert code_of(client(name).get_object, Bucket="homes", Key=other) == "AccessDenied"
     client("ann").put_object(Bucket="homes", Key="by-her-group")
+    assert code_of(client("within").put_object, Bucket="homes", Key="by-her-group") == "AccessDenied"
+    assert "unattached" in [one["PolicyName"] for one in move.server.endpoint.boto3("iam").list_policies(Scope="Local")["Policies"]]
     assert code_of(client("ann").delete_object, Bucket="homes", Key="ann/a", VersionId="null") == "AccessDenied"
     admin.delete_service_account("of-ann")
     move.run("--bucket", "homes", "--with-users", failures=1)

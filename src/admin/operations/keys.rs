@@ -31,12 +31,14 @@ pub async fn create_key(
     }
     let user = api.services.identity.user_by_name(&name).await?.id;
     let reach = Reach::new(&buckets, prefix, read_only)?;
-    if iam_user.is_some() && (policy.is_some() || reach != Reach::default()) {
-        return Err(AdminError::invalid("the key of an IAM user has no limits of its own".into()));
-    }
+    let has_limits = policy.is_some() || reach != Reach::default();
     let terms =
         KeyTerms::choose(&reach, policy, expires_ms).map_err(|problem| AdminError::invalid(problem.to_owned()))?;
-    let rights = iam_user.map(KeyRights::IamUser).or(terms.map(|terms| KeyRights::Policy(terms.policy)));
+    let rights = match (iam_user, terms.map(|terms| terms.policy)) {
+        (Some(name), Some(policy)) if has_limits => Some(KeyRights::IamUserWithin { name, policy }),
+        (Some(name), _) => Some(KeyRights::IamUser(name)),
+        (None, policy) => policy.map(KeyRights::Policy),
+    };
     let pair = existing.map_or_else(|| Ok(KeyPair::generate()), |key| KeyPair::chosen(key.access_key, key.secret_key));
     let pair = pair.map_err(|part| AdminError::invalid(part.problem("the access key", "the secret key")))?;
     api.services.identity.add_key(user, &pair, &description, (rights, expires_ms), Some(&admin)).await?;

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use http::uri::Authority;
 use onggi_base::observability::logging;
+use onggi_minio_data::ellipses;
 
 use crate::hosts::List;
-use crate::start::ellipses;
 
 /// The name of a container may resolve only some time after its start.
 const RESOLVE_TIME_MAX: Duration = Duration::from_secs(120);

@@ -1,0 +1,159 @@
+//! MinIO's policies as managed policies, stored as `mc admin policy create` stores them.
+//! Invariant: a policy that has the name here is used only if it allows no more and denies no less.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context, Result, bail};
+use onggi_client::store::{Call, Store, has_code};
+use onggi_minio_data::policy::{list, shown, stored};
+use percent_encoding::percent_decode_str;
+use serde_json::{Value, json};
+
+use crate::users::found;
+
+/// How the policy that has the name here compares with MinIO's.
+#[derive(Debug, PartialEq)]
+enum Standing {
+    Same,
+    /// An earlier release has imported it, without the statements about administration, and with narrower denials.
+    Outdated,
+    Other,
+}
+
+/// `document` is in the stored form. Fails if another policy has the name.
+pub async fn import(to: &Store, name: &str, arn: &str, document: &str) -> Result<()> {
+    match to.bytes(Call::iam("CreatePolicy", &[("PolicyName", name), ("PolicyDocument", document)])).await {
+        Err(error) if has_code(&error, "EntityAlreadyExists") => {}
+        created => return created.map(drop),
+    }
+    let versions = to.document(Call::iam("GetPolicy", &[("PolicyArn", arn)])).await?;
+    let id = found(&versions, ["GetPolicyResult", "Policy", "DefaultVersionId"])?;
+    let here = to.document(Call::iam("GetPolicyVersion", &[("PolicyArn", arn), ("VersionId", id)])).await?;
+    let here = found(&here, ["GetPolicyVersionResult", "PolicyVersion", "Document"])?;
+    match compare(&percent_decode_str(here).decode_utf8()?, document)? {
+        Standing::Same => Ok(()),
+        Standing::Outdated => {
+            let fields = [("PolicyArn", arn), ("PolicyDocument", document), ("SetAsDefault", "true")];
+            to.bytes(Call::iam("CreatePolicyVersion", &fields)).await.map(drop).context("cannot update it")
+        }
+        Standing::Other => bail!("it says something else here"),
+    }
+}
+
+fn compare(here: &str, wanted: &str) -> Result<Standing> {
+    let mut standing: Value = serde_json::from_str(here)?;
+    let mark = json!({ "Effect": "Allow", "Action": ["kms:Decrypt", "kms:GenerateDataKey"], "Resource": "*" });
+    let is_of_earlier_release = list(&standing["Statement"]).any(|statement| *statement == mark);
+    if is_of_earlier_release {
+        // Storing also changes statements, like those with `NotAction`.
+        standing = shown(&stored(&standing).unwrap_or_default());
+    }
+    let written = shown(wanted);
+    let (here, wanted) = (rules(&standing), rules(&serde_json::from_str::<Value>(wanted)?));
+    Ok(if !here.is_subset(&wanted) {
+        Standing::Other
+    } else if is_of_earlier_release && rules(&written).difference(&here).all(|rule| rule.is_of_admin) {
+        Standing::Outdated
+    } else if wanted.difference(&here).all(|rule| rule.is_of_admin && rule.is_allow) {
+        // The built-in `diagnostics` has fewer actions than MinIO's.
+        Standing::Same
+    } else {
+        Standing::Other
+    })
+}
+
+/// A statement for one of its actions.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Rule {
+    text: String,
+    is_allow: bool,
+    /// The action is not one of S3.
+    is_of_admin: bool,
+}
+
+/// MinIO writes lists in another order each time, and its releases group actions differently.
+fn rules(policy: &Value) -> BTreeSet<Rule> {
+    let mut rules = BTreeSet::new();
+    for statement in list(&policy["Statement"]) {
+        let mut actions: Vec<&Value> = list(&statement["Action"]).collect();
+        if actions.is_empty() {
+            actions.push(&Value::Null);
+        }
+        for action in actions {
+            let name = action.as_str().unwrap_or("");
+            let is_of_admin = ["admin:", "kms:", "sts:"].into_iter().any(|kind| name.starts_with(kind));
+            let is_allow = statement["Effect"] == "Allow";
+            let mut rule = statement.as_object().cloned().unwrap_or_default();
+            rule.remove("Sid");
+            if is_of_admin && is_allow {
+                rule.remove("Resource");
+            }
+            rule.insert("Action".to_owned(), action.clone());
+            let mut rule = Value::Object(rule);
+            sort(&mut rule);
+            rules.insert(Rule { text: rule.to_string(), is_allow, is_of_admin });
+        }
+    }
+    rules
+}
+
+fn sort(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.sort_by_cached_key(Value::to_string),
+        Value::Object(fields) => {
+            fields.sort_keys();
+            fields.values_mut().for_each(sort);
+        }
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use onggi_minio_data::policy::{built_in, stored};
+    use serde_json::{Value, json};
+
+    use super::{Standing, compare};
+
+    fn of(effect: &str, actions: &[&str]) -> Value {
+        json!({ "Effect": effect, "Action": actions, "Resource": ["arn:aws:s3:::jars/*"] })
+    }
+
+    fn as_stored(statements: &[Value]) -> String {
+        stored(&json!({ "Statement": statements })).unwrap()
+    }
+
+    #[test]
+    fn the_order_and_the_grouping_of_actions_do_not_matter() {
+        let here = as_stored(&[of("Allow", &["s3:GetObject", "s3:PutObject"])]);
+        let wanted = as_stored(&[of("Allow", &["s3:PutObject"]), of("Allow", &["s3:GetObject"])]);
+        assert_eq!(compare(&here, &wanted).unwrap(), Standing::Same);
+        let exported = as_stored(&[
+            json!({ "Effect": "Allow", "Action": ["admin:*"] }),
+            json!({ "Effect": "Allow", "Action": ["kms:*"] }),
+            json!({ "Effect": "Allow", "Action": ["s3:*"], "Resource": ["arn:aws:s3:::*"] }),
+        ]);
+        assert_eq!(compare(&stored(&built_in("consoleAdmin").unwrap()).unwrap(), &exported).unwrap(), Standing::Same);
+    }
+
+    #[test]
+    fn a_policy_that_allows_more_or_denies_less_is_another() {
+        let read = of("Allow", &["s3:GetObject"]);
+        let plain = as_stored(std::slice::from_ref(&read));
+        assert_eq!(compare(&as_stored(&[read.clone(), of("Allow", &["admin:*"])]), &plain).unwrap(), Standing::Other);
+        for denied in ["admin:CreateUser", "s3:PutObject"] {
+            assert_eq!(compare(&plain, &as_stored(&[read.clone(), of("Deny", &[denied])])).unwrap(), Standing::Other);
+        }
+    }
+
+    #[test]
+    fn what_an_earlier_release_imported_is_updated() {
+        let keys = json!({ "Effect": "Allow", "Action": ["kms:Decrypt", "kms:GenerateDataKey"], "Resource": "*" });
+        let denial = of("Deny", &["s3:DeleteObject", "s3:DeleteObjectVersion"]);
+        let here = json!({ "Statement": [keys, of("Allow", &["s3:*"]), denial] }).to_string();
+        let mut written = vec![of("Allow", &["s3:*"]), of("Deny", &["s3:DeleteObject"]), of("Deny", &["admin:*"])];
+        assert_eq!(compare(&here, &as_stored(&written)).unwrap(), Standing::Outdated);
+        written.push(of("Deny", &["s3:PutObject"]));
+        assert_eq!(compare(&here, &as_stored(&written)).unwrap(), Standing::Other);
+    }
+}
