@@ -246,6 +246,9 @@ impl Import<'_> {
     async fn copy(&self, source: &str, name: &str, to: &Store, owner: Option<&str>) -> Result<()> {
         let versioning = self.from.versioning(source).await?;
         let status = versioning.text("Status").filter(|status| !status.is_empty());
+        if versioning.child("ExcludedPrefixes").is_some() || versioning.text("ExcludeFolders") == Some("true") {
+            self.report.note(source, "what MinIO excluded from versioning is versioned here");
+        }
         let lock = self.from.document(source, "object-lock").await?;
         let has_locks = lock.is_some_and(|lock| lock.text("ObjectLockEnabled") == Some("Enabled"));
         let bucket = Bucket { source, name, to, has_versions: status.is_some(), has_locks };

@@ -20,6 +20,8 @@ use onggi_s3::xml::reader::Element;
 use onggi_services::BoxError;
 use percent_encoding::percent_decode_str;
 use sha2::{Digest, Sha256};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 use tokio::task::spawn_blocking;
 
 use crate::listing::{Entry, NULL};
@@ -118,11 +120,11 @@ impl Original<'_> {
     pub async fn lock(&self) -> Result<Lock> {
         match self.from {
             Source::Store(store) => Lock::of(store, self.call(Method::GET)).await,
-            Source::Directory(_) => Ok(Lock::new(
+            Source::Directory(_) => Lock::new(
                 self.stored_header("x-amz-object-lock-retain-until-date")?,
                 self.stored_header("x-amz-object-lock-mode")?,
                 self.stored_header("x-amz-object-lock-legal-hold")?,
-            )),
+            ),
         }
     }
 
@@ -169,10 +171,13 @@ impl Original<'_> {
 }
 
 impl Lock {
-    fn new(until: Option<&str>, mode: Option<&str>, hold: Option<&str>) -> Self {
+    fn new(until: Option<&str>, mode: Option<&str>, hold: Option<&str>) -> Result<Self> {
+        if let Some(until) = until.filter(|until| !until.is_empty()) {
+            OffsetDateTime::parse(until.trim(), &Rfc3339).context("the end of its retention is no date")?;
+        }
         let until_s = until.and_then(parse_iso_8601).filter(|until_s| *until_s > unix_seconds(SystemTime::now()));
         let is_held = hold.is_some_and(|hold| hold.eq_ignore_ascii_case("ON"));
-        Self { retention: until_s.zip(mode.map(str::to_ascii_uppercase)), is_held }
+        Ok(Self { retention: until_s.zip(mode.map(str::to_ascii_uppercase)), is_held })
     }
 
     /// Not from the headers of the object, which leave out what the key may not see.
@@ -183,7 +188,7 @@ impl Lock {
         };
         let retention = read("retention").await?.unwrap_or_default();
         let hold = read("legal-hold").await?.unwrap_or_default();
-        Ok(Self::new(retention.text("RetainUntilDate"), retention.text("Mode"), hold.text("Status")))
+        Self::new(retention.text("RetainUntilDate"), retention.text("Mode"), hold.text("Status"))
     }
 }
 
@@ -261,4 +266,17 @@ pub async fn digest(store: &Store, read: Call) -> Result<[u8; 32]> {
         digest.update(frame.map_err(|error| store.broken(&error))?.into_data().unwrap_or_default());
     }
     Ok(digest.finalize().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Lock;
+
+    #[test]
+    fn a_retention_that_cannot_be_read_is_not_taken_for_none() {
+        assert!(Lock::new(Some("next year"), Some("COMPLIANCE"), None).is_err());
+        for cleared in ["", "0001-01-01T00:00:00Z"] {
+            assert_eq!(Lock::new(Some(cleared), Some(""), None).unwrap().retention, None);
+        }
+    }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use serde_json::Value;
@@ -53,7 +53,11 @@ impl Data {
         iam.policies.extend(BUILT_IN.into_iter().filter_map(|name| Some((name.to_owned(), built_in(name)?))));
         for kind in ["policies", "users", "groups", "service-accounts", "policydb/users", "policydb/groups"] {
             for found in Walk::new(self.layout.clone(), &format!("{SYSTEM}/config/iam/{kind}")) {
-                let Found::Key(name) = found? else { continue };
+                let name = match found? {
+                    Found::Key(name) => name,
+                    Found::Stray(_) => continue,
+                    Found::Refused(name, why) => bail!("cannot read {SYSTEM}/config/iam/{kind}/{name}: {why}"),
+                };
                 let path = format!("config/iam/{kind}/{name}");
                 if !name.ends_with(".json") {
                     continue;

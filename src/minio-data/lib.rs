@@ -164,7 +164,14 @@ impl Iterator for Keys {
         loop {
             let key = match self.walk.next()? {
                 Ok(walk::Found::Key(name)) => Key { versions: self.data.versions(&self.bucket, &name), name },
-                Ok(walk::Found::NoText(name)) => Key { name, versions: Err(anyhow::anyhow!("its name is not UTF-8")) },
+                Ok(walk::Found::Stray(name)) => {
+                    let state = State::Leftover("the file has no xl.meta, so MinIO does not serve it".into());
+                    Key {
+                        name,
+                        versions: Ok(vec![Version { id: version::NULL.into(), modified_ns: 0, bytes: 0, state }]),
+                    }
+                }
+                Ok(walk::Found::Refused(name, why)) => Key { name, versions: Err(anyhow::Error::msg(why)) },
                 Err(error) => return Some(Err(error)),
             };
             if !key.versions.as_ref().is_ok_and(Vec::is_empty) {

@@ -19,6 +19,13 @@ pub fn find(root: &Path, bucket: &str, key: &str) -> Result<Option<Stored>> {
         return Ok(None);
     };
     ensure!(is_folder || file.is_file(), "it is no regular file");
+    if path.is_symlink() {
+        // Outside of MinIO's container, it may lead to any file of the machine.
+        let target = path.canonicalize()?;
+        let is_inside =
+            target.starts_with(root.canonicalize()?) || target.starts_with(root.join(bucket).canonicalize()?);
+        ensure!(is_inside, "it is a link that leaves MinIO's directory");
+    }
     let bytes = if is_folder { 0 } else { file.len() };
     let notes = match is_folder || bucket == SYSTEM {
         true => None,

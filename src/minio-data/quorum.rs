@@ -39,7 +39,7 @@ pub fn find(set: &Set, bucket: &str, key: &str) -> Result<Vec<Stored>> {
 /// `unknown`: the disks that may have had the write.
 fn decide(Write { modified_ns, id, kind }: Write, votes: Votes, width: usize, unknown: usize) -> Option<Stored> {
     let holders: usize = votes.fields.values().sum();
-    let (fields, _) = votes.fields.into_iter().max_by_key(|(_, count)| *count)?;
+    let (fields, _) = votes.fields.into_iter().max_by_key(|(fields, count)| (*count, last_change(fields)))?;
     // Only a reminder to delete something on a remote tier.
     if fields.contains_key("x-minio-internal-free-version") {
         return None;
@@ -59,4 +59,31 @@ fn decide(Write { modified_ns, id, kind }: Write, votes: Votes, width: usize, un
         Kind::Object { code, parts, .. } => (Verdict::At(Location::Shards(Shards::new(code, votes.shards))), parts),
     };
     Some(Stored { id, modified_ns, fields, parts, verdict })
+}
+
+/// MinIO notes when a retention or a legal hold was set, in RFC 3339 and UTC. Without the `Z`, such texts sort by time.
+fn last_change(fields: &Fields) -> Option<Vec<u8>> {
+    let is_time = |name: &str| name.starts_with("x-minio-internal-") && name.ends_with("-timestamp");
+    let times = fields.iter().filter(|(name, _)| is_time(name));
+    times.filter_map(|(_, time)| time.strip_suffix(b"Z")).max().map(<[u8]>::to_vec)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Fields, Kind, Votes, Write, decide};
+
+    #[test]
+    fn in_a_tie_the_later_lock_holds() {
+        let until = "x-amz-object-lock-retain-until-date";
+        let of = |mode: &str, end: &str, set: &str| {
+            let noted = "x-minio-internal-objectlock-retention-timestamp";
+            let fields = [("x-amz-object-lock-mode", mode), (until, end), (noted, set)];
+            (Fields::from(fields.map(|(name, value)| (name.to_owned(), value.as_bytes().to_vec()))), 1)
+        };
+        let fields =
+            [of("GOVERNANCE", "2030", "2025-01-01T00:00:00.5Z"), of("COMPLIANCE", "2040", "2025-01-01T00:00:00.51Z")];
+        let write = Write { modified_ns: 1, id: "null".to_owned(), kind: Kind::Marker };
+        let stored = decide(write, Votes { fields: fields.into(), shards: Vec::new() }, 4, 2).unwrap();
+        assert_eq!(stored.fields[until], b"2040");
+    }
 }

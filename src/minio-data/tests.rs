@@ -211,6 +211,35 @@ fn what_cannot_be_read_is_named() {
 }
 
 #[test]
+fn files_without_metadata_are_named() {
+    let disks = Disks::of(RELEASES[0]);
+    let left_out = || {
+        let is_left_out = |key: &Key| matches!(key.versions.as_ref().unwrap()[0].state, State::Leftover(_));
+        disks.open(&ALL).keys("jars").map(Result::unwrap).filter(is_left_out).map(|key| key.name).collect::<Vec<_>>()
+    };
+    fs::remove_file(disks.path("d1/jars/blocks/xl.meta")).unwrap();
+    assert_eq!(left_out(), Vec::<String>::new());
+    ALL[1..].iter().for_each(|disk| fs::remove_file(disks.path(disk).join("jars/blocks/xl.meta")).unwrap());
+    disks.write("d2/jars/by/hand", "a");
+    let part = disks.shard("d1").strip_prefix(disks.path("d1/jars")).unwrap().display().to_string();
+    assert_eq!(left_out(), [part.as_str(), "by/hand"]);
+}
+
+#[test]
+fn links_lead_neither_outside_nor_in_circles() {
+    let disks = Disks(TempDir::new().unwrap());
+    disks.write("d/.minio.sys/format.json", r#"{"format":"fs"}"#);
+    disks.write("d/jars/a", "a");
+    disks.write("private", "b");
+    for (link, target) in [("again", "."), ("inside", "a"), ("outside", "../../private")] {
+        std::os::unix::fs::symlink(target, disks.path("d/jars").join(link)).unwrap();
+    }
+    let keys = disks.open(&["d"]).keys("jars").map(Result::unwrap);
+    let keys: Vec<_> = keys.map(|key| format!("{} {}", key.name, key.versions.is_ok())).collect();
+    assert_eq!(keys, ["a true", "again false", "inside true", "outside false"]);
+}
+
+#[test]
 fn the_survey_counts_bytes_as_clients_read_them() {
     let disks = Disks::of(RELEASES[0]);
     assert_eq!(survey(&disks.paths(&["lost"])).unwrap(), None);
@@ -224,7 +253,7 @@ fn a_large_folder_is_read_in_batches() {
     let names = |batch_max| {
         let mut walk = Walk::new(disks.open(&ALL).layout, "jars");
         walk.batch_max = batch_max;
-        let name = |(walk::Found::Key(name) | walk::Found::NoText(name))| name;
+        let name = |(walk::Found::Key(name) | walk::Found::Stray(name) | walk::Found::Refused(name, _))| name;
         walk.map(Result::unwrap).map(name).collect::<Vec<_>>()
     };
     assert_eq!(names(2), names(1000));

@@ -18,15 +18,20 @@ const BATCH_MAX: usize = 200_000;
 /// With the path below the bucket.
 pub enum Found {
     Key(String),
-    /// The name is not UTF-8.
-    NoText(String),
+    /// A file that belongs to no `xl.meta`.
+    Stray(String),
+    /// With the reason why it is not read.
+    Refused(String, &'static str),
 }
 
 /// The key `a/` comes before the contents of the folder `a/`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
     Key,
+    Stray,
     NoText,
+    /// To a folder, which may be anywhere, also above the link.
+    Link,
     Folder,
 }
 
@@ -73,7 +78,9 @@ impl Walk {
             self.folders.push(folder);
             match kind {
                 Kind::Key => return Ok(Some(Found::Key(path))),
-                Kind::NoText => return Ok(Some(Found::NoText(path))),
+                Kind::Stray => return Ok(Some(Found::Stray(path))),
+                Kind::NoText => return Ok(Some(Found::Refused(path, "its name is not UTF-8"))),
+                Kind::Link => return Ok(Some(Found::Refused(path, "it is a link to a folder, which is not followed"))),
                 Kind::Folder => self.folders.push(Folder { prefix: path, ..Folder::default() }),
             }
         }
@@ -96,20 +103,36 @@ impl Walk {
         Ok(())
     }
 
+    /// Returns whether a disk has metadata that may name parts in this folder.
+    fn has_parts(&self, prefix: &str) -> bool {
+        self.layout.sets.iter().flat_map(|set| &set.disks).any(|disk| {
+            let folder = disk.root.join(&self.top).join(prefix);
+            folder.with_file_name("xl.meta").is_file() || folder.join("xl.json").is_file()
+        })
+    }
+
     fn add(&self, path: &Path, folder: &mut Folder) -> io::Result<()> {
+        let mut has_parts = None;
         for entry in unless_absent(fs::read_dir(path))?.into_iter().flatten() {
             let entry = entry?;
             let kind = entry.file_type()?;
-            let is_folder = kind.is_dir() || kind.is_symlink() && entry.path().is_dir();
-            if !is_folder && !self.layout.is_plain {
-                continue;
+            let is_folder = kind.is_dir();
+            let is_link = kind.is_symlink() && entry.path().is_dir();
+            if !is_folder && !is_link && !self.layout.is_plain {
+                let name = entry.file_name().to_string_lossy().into_owned();
+                let is_part =
+                    name.starts_with("part.") && *has_parts.get_or_insert_with(|| self.has_parts(&folder.prefix));
+                if is_part || name.starts_with("xl.meta") || name == "xl.json" {
+                    continue;
+                }
             }
             let names = match entry.file_name().into_string() {
                 Err(name) => vec![(name.to_string_lossy().into_owned(), Kind::NoText)],
-                Ok(name) if !is_folder => vec![(name, Kind::Key)],
+                Ok(name) if is_link => vec![(name, Kind::Link)],
+                Ok(name) if !is_folder => vec![(name, if self.layout.is_plain { Kind::Key } else { Kind::Stray })],
                 Ok(name) if self.layout.is_plain => vec![(name + "/", Kind::Folder)],
                 Ok(name) => match name.strip_suffix(SLASH) {
-                    Some(name) => vec![(format!("{name}/"), Kind::Key)],
+                    Some(stem) => vec![(format!("{stem}/"), Kind::Key), (format!("{name}/"), Kind::Folder)],
                     None => vec![(format!("{name}/"), Kind::Folder), (name, Kind::Key)],
                 },
             };

@@ -51,14 +51,17 @@ pub struct Record {
 /// Reads the file in the folder of a key. `None`: there is none.
 pub fn read(folder: &Path) -> Result<Option<Vec<Record>>> {
     let path = folder.join("xl.meta");
-    let Some(file) = unless_absent(File::open(&path))? else {
+    let Some(file) = unless_absent(path.metadata())? else {
         ensure!(!folder.join("xl.json").is_file(), "it has the format of before 2020 (xl.json): import it over S3");
         return Ok(None);
     };
     // A key may end with this name.
-    if file.metadata()?.is_dir() {
+    if file.is_dir() {
         return Ok(None);
     }
+    // Opening a pipe would never end.
+    ensure!(file.is_file(), "its xl.meta is no regular file");
+    let file = File::open(&path)?;
     parse(&mut BufReader::new(file), folder, &path).map(Some).context("its xl.meta cannot be read")
 }
 
