@@ -68,6 +68,11 @@ async fn what_is_declared_holds_once_the_node_is_ready() {
     assert_eq!(put("the-first-secret").await, StatusCode::FORBIDDEN);
     assert_eq!(put("the-second-secret").await, StatusCode::OK);
     assert_eq!(get(&node, &page).await.unwrap().status(), StatusCode::FORBIDDEN);
+
+    std::fs::write(&file, "[keys.app]\nowner = 'ana'\nsecret = 'the-second-secret'\nread_only = true").unwrap();
+    assert_eq!(node.admin_json(&["apply", path])["changes"], json!(["change access key app"]));
+    let key = &node.admin_json(&["key", "list", "ana"])["keys"][0];
+    assert!(key["iam_user"] == "app" && key["policy"].is_string(), "the key stays within its IAM user: {key}");
 }
 
 #[test]

@@ -273,6 +273,13 @@ impl Key {
             (Some(Some(KeyRights::IamUser(name))), Some(rights)) if rights.iam_user() == Some(name.as_str()) => {
                 Some(rights)
             }
+            (Some(None), Some(KeyRights::IamUser(name) | KeyRights::IamUserWithin { name, .. })) => {
+                Some(KeyRights::IamUser(name))
+            }
+            (
+                Some(Some(KeyRights::Policy(policy))),
+                Some(KeyRights::IamUser(name) | KeyRights::IamUserWithin { name, .. }),
+            ) => Some(KeyRights::IamUserWithin { name, policy }),
             (declared, rights) => declared.unwrap_or(rights),
         };
         (rights.or_else(|| expires_ms.map(|_| KeyRights::Policy(ALL_RIGHTS.to_owned()))), expires_ms)

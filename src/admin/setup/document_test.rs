@@ -50,6 +50,13 @@ fn a_fault_names_its_line_and_no_secret() {
 }
 
 #[test]
+fn an_empty_variable_lifts_no_limit() {
+    let text = "[iam_users.app]\nbuckets = ['homes']\nprefix = { env = 'HOME_OF_APP' }";
+    let error = Document::parse(text, &mut |_| Ok(String::new())).unwrap_err();
+    assert_eq!(error.to_string(), "line 3, `prefix`: the file or variable is empty");
+}
+
+#[test]
 fn public_read_keeps_the_other_statements() {
     let after = |is_public: bool, standing: &str| {
         parse(&format!("[buckets.site]\npublic_read = {is_public}")).unwrap().buckets[0].policy_after(standing)

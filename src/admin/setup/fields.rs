@@ -64,6 +64,8 @@ fn entries(table: &DeTable<'_>, depth: usize, line_ends: &[usize], lookup: &mut 
         let mut entry = Entry { name, line, value };
         if let Some(source) = entry.source().filter(|_| depth == DEPTH_OF_FIELDS) {
             let text = lookup(&source).with_context(|| entry.place())?;
+            // Compose makes a variable empty that is not set, and an empty `prefix` would limit nothing.
+            ensure!(!text.trim().is_empty(), "{}: the file or variable is empty", entry.place());
             entry.value = Value::Text(text.trim_end_matches('\n').to_owned());
         }
         all.push(entry);
