@@ -1,7 +1,7 @@
 //! Extension: what a layer at the edge adds to a node, such as the endpoints of another store.
 
-use std::sync::Arc;
 use std::path::Path;
+use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use http::Request;

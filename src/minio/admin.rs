@@ -29,7 +29,7 @@ use onggi_s3::router::{Query, Target};
 use onggi_services::accounts::identity::{IdentityService, NewIamUser};
 use onggi_services::{Error, KeyPair, KeyPart, Principal, Secret, Services};
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::fault::{Fault, Result};
 use crate::policy::AdminRights;
@@ -142,8 +142,11 @@ impl Call<'_> {
     async fn opened<T: DeserializeOwned>(&self) -> Result<T> {
         let text = sealed::open(&self.secret, &self.body).await;
         let text = text.ok_or_else(|| Fault::invalid("The body is not encrypted with the caller's secret key"))?;
+        // minio-py writes `null` for what it leaves out.
+        let given = |fields: Map<String, Value>| fields.into_iter().filter(|(_, value)| !value.is_null()).collect();
+        let parsed = serde_json::from_slice(&text).map(given).and_then(serde_json::from_value);
         // The error could quote a secret.
-        serde_json::from_slice(&text).map_err(|_| Fault::invalid("The body does not have the expected fields"))
+        parsed.map_err(|_| Fault::invalid("The body does not have the expected fields"))
     }
 
     async fn sealed_reply(&self, value: &Value) -> Result<Reply> {

@@ -3,6 +3,8 @@
 import io
 import json
 import queue
+import select
+import subprocess
 import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import urlencode
@@ -83,6 +85,19 @@ def events(answer, count):
             break
     answer.close()
     return found
+
+
+def test_mc_watches_with_its_default_events(store, tmp_path):
+    s3 = client(store)
+    s3.create_bucket(Bucket="by-mc")
+    alias = store.endpoint.environment(tmp_path) | {"MC_HOST_s": f"http://{ROOT}:{PASSWORD}@{store.endpoint.host}"}
+    with subprocess.Popen(["mc", "watch", "--json", "s/by-mc"], env=alias, stdout=subprocess.PIPE) as watching:
+        # mc does not say when its watch has begun.
+        while not select.select([watching.stdout], [], [], 0.3)[0]:
+            s3.put_object(Bucket="by-mc", Key="seen", Body=b"x")
+        event = json.loads(watching.stdout.readline() or "{}").get("events", {})
+        watching.kill()
+    assert (event.get("type"), event.get("size")) == ("s3:ObjectCreated:Put", 1)
 
 
 def test_a_watch_has_its_filters(store):

@@ -9,7 +9,6 @@ from minio.credentials import StaticProvider
 from minio.error import MinioAdminException
 
 from minio_start import PASSWORD, USER, MinioStart
-from test_iam import code_of
 
 
 @pytest.fixture(scope="module")
@@ -22,10 +21,9 @@ def admin_of(minio, access_key=USER, secret_key=PASSWORD):
     return MinioAdmin(endpoint=minio.endpoint.host, credentials=StaticProvider(access_key, secret_key), secure=False)
 
 
-def test_a_user_with_the_owners_name_gets_no_key_of_the_owner(minio):
-    minio.mc("admin", "user", "add", "s", "root", "a-password")
-    minio.mc("admin", "user", "svcacct", "add", "s", "root", "--access-key", "namesake", "--secret-key", "a-password")
-    assert code_of(minio.keys("namesake", "a-password").boto3().put_object, Bucket="jars", Key="a", Body=b"") == "AccessDenied"
+def test_no_user_gets_the_owners_name(minio):
+    for name in ["root", USER]:
+        minio.mc("admin", "user", "add", "s", name, "a-password", status=1)
 
 
 def test_a_user_with_the_name_of_its_service_account_does_not_free_it(minio):

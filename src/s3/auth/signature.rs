@@ -126,12 +126,13 @@ pub fn canonical_request(
     signed_headers: &[String],
     skip_parameter: Option<&str>,
     payload_hash: &str,
+    sorts_values: bool,
 ) -> String {
     let mut out = String::with_capacity(512);
     out.extend([request.method.as_str(), "\n"]);
     push_path(&mut out, request.uri.path());
     out.push('\n');
-    push_query(&mut out, request, skip_parameter);
+    push_query(&mut out, request, skip_parameter, sorts_values);
     out.push('\n');
     for name in signed_headers {
         out.extend([name.as_str(), ":"]);
@@ -155,14 +156,14 @@ fn push_path(out: &mut String, raw: &str) {
     }
 }
 
-fn push_query(out: &mut String, request: &SignedRequest<'_>, skip: Option<&str>) {
+fn push_query(out: &mut String, request: &SignedRequest<'_>, skip: Option<&str>, sorts_values: bool) {
     let mut pairs: Vec<(String, String)> = request
         .query
         .iter()
         .filter(|(name, _)| Some(*name) != skip)
         .map(|(name, value)| (percent::segment(name).to_string(), percent::segment(value).to_string()))
         .collect();
-    pairs.sort();
+    pairs.sort_by(|one, other| if sorts_values { one.cmp(other) } else { one.0.cmp(&other.0) });
     for (at, (name, value)) in pairs.iter().enumerate() {
         if at > 0 {
             out.push('&');
@@ -234,11 +235,15 @@ impl ProofV4 {
     }
 
     pub fn verify(&self, request: &SignedRequest<'_>, secret: &SecretKey, keys: &SigningKeys) -> Result<BodyIntegrity> {
-        let canonical = canonical_request(request, &self.signed_headers, self.left_out, &self.payload_hash);
-        let scope = self.credential.scope();
+        let (names, hash) = (&self.signed_headers, &self.payload_hash);
+        let (canonical, scope) =
+            (canonical_request(request, names, self.left_out, hash, true), self.credential.scope());
+        // minio-go signs the values of a repeated parameter in the order in which it sends them.
+        let unsorted =
+            || string_to_sign(&self.date_time, &scope, &canonical_request(request, names, self.left_out, hash, false));
         let string_to_sign = string_to_sign(&self.date_time, &scope, &canonical);
         let key = keys.get(secret, &self.credential);
-        if !matches(&key.sign(&string_to_sign), &self.signature) {
+        if !matches(&key.sign(&string_to_sign), &self.signature) && !matches(&key.sign(&unsorted()), &self.signature) {
             return Err(
                 mismatch(self.access_key(), &string_to_sign, &self.signature).field("CanonicalRequest", canonical)
             );

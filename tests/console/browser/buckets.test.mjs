@@ -475,7 +475,7 @@ test('over plain HTTP, buckets work, and the page warns and offers no drive', as
     const { page } = person
     await page.goto(`${plain.web.replace('https', 'http')}/drive`)
     await person.enter(user, 'text=This connection is not encrypted')
-    assert.equal(await page.locator('nav >> text=Trash').count(), 0)
+    assert.equal(await page.locator('nav a[href="/trash"]').count(), 0)
     assert.equal(await page.getAttribute('text=Switch to HTTPS', 'href'), `${plain.web}/drive`)
     await page.click('nav >> text=Buckets')
     await person.clicks('New bucket')

@@ -224,6 +224,8 @@ async fn a_program_gets_the_bytes_and_nothing_else() {
     std::fs::set_permissions(at("pdftoppm"), std::fs::Permissions::from_mode(0o755)).unwrap();
     let mut command = server(&at("data"));
     command.env("PATH", directory.path()).env("OF_THE_SERVER", "a secret");
+    // With less memory, a thumbnail gets less.
+    command.env("ONGGI_MEMORY_BYTES", "64GiB");
     command.env("ONGGI_ROOT_ACCESS_KEY", ACCESS_KEY).env("ONGGI_ROOT_SECRET_KEY", SECRET_KEY);
     let node = Node::run(command, &at("data"));
     let ana = Client::of(&node, "ana").await;
