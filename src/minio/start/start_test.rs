@@ -49,7 +49,24 @@ fn arguments_and_variables_become_settings() {
         ("MINIO_SCANNER_SPEED", "slow"),
     ];
     let command = "minio server /none{1...4} --address 127.0.0.1:1 --console-address=127.0.0.1:2";
-    expect![[r#""#]].assert_eq(&check(command, &variables));
+    expect![[r#"
+        data_dir = /none1/.onggi
+        s3.listen = 127.0.0.1:1
+        s3.plain_http = true
+        s3.domains = a.example,b.example
+        s3.region = own
+        s3.public_url = https://s3.example
+        s3.sigv2_headers = true
+        s3.cors_origins = https://*.example
+        s3.public_acls = false
+        s3.always_list_buckets = true
+        web.listen = 127.0.0.1:2
+        web.plain_http = true
+        storage.more_data_dirs = /none2/.onggi,/none3/.onggi,/none4/.onggi
+        storage.failures_to_tolerate = 2
+        cluster.peer_listen = 127.0.0.1:0
+        observability.access_log = false
+        MINIO_SCANNER_SPEED has no equivalent, and is ignored"#]].assert_eq(&check(command, &variables));
 }
 
 #[test]
