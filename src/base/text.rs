@@ -18,6 +18,8 @@ pub enum Unreadable {
     BrokenUtf16,
     #[error("it has NUL bytes, so it is binary, UTF-32 or a mix of encodings: save the text as UTF-8")]
     Binary,
+    #[error("it is rich text (RTF): save it as plain text")]
+    RichText,
     #[error("no line begins with `-----BEGIN`: restore the five hyphens, or convert DER or PKCS #12 to PEM")]
     NotPem,
 }
@@ -31,6 +33,10 @@ impl From<Unreadable> for io::Error {
 /// Reads UTF-8 or UTF-16, with or without a byte order mark. Lines of the result end with `\n`.
 pub fn read(bytes: &[u8]) -> Result<String, Unreadable> {
     let text = decode(bytes)?.replace("\r\n", "\n").replace('\r', "\n");
+    // TextEdit's default format.
+    if text.starts_with("{\\rtf1") {
+        return Err(Unreadable::RichText);
+    }
     // Files that were joined have a mark at the beginning of each.
     Ok(text.replace("\n\u{feff}", "\n"))
 }
@@ -183,6 +189,7 @@ mod tests {
     fn what_is_not_certain_is_refused_with_the_cause() {
         assert_eq!(read(b"a\ncaf\xe9\n"), Err(Unreadable::NotUtf8 { line: 2 }));
         assert_eq!(read(b"secrets\0"), Err(Unreadable::Binary));
+        assert_eq!(read(b"{\\rtf1\\ansi *.env}"), Err(Unreadable::RichText));
         assert_eq!(read(b"\xff\xfe\0\0a\0\0\0"), Err(Unreadable::Binary));
         assert_eq!(read(&[b"*.iso\n".to_vec(), little("secrets.env\r\n")].concat()), Err(Unreadable::Binary));
         assert_eq!(read(&[little("\u{feff}a\r\n"), b"*.iso\n".to_vec()].concat()), Err(Unreadable::BrokenUtf16));
