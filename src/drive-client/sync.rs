@@ -61,8 +61,8 @@ pub struct SyncArguments {
     /// Name of this machine in the names of conflicted copies [default: the host name]
     #[arg(long)]
     device: Option<String>,
-    /// Exclude files and folders by name, like '*.iso', or by path, like /build; may be repeated. The file .onggiignore
-    /// in the local folder can have more patterns, one in each line
+    /// Exclude files and folders by name, like '*.iso', or by path, like /build; may be repeated. A file .onggiignore
+    /// in any local folder can have more patterns, one in each line
     #[arg(long, value_name = "PATTERN")]
     exclude: Vec<String>,
     /// Sync only this subfolder, like Photos/2026; may be repeated

@@ -2,8 +2,9 @@
 //! Invariants: files are only replaced or removed if they are unchanged since the last scan, and nothing outside the
 //! folder is changed.
 
-use std::fs::{File, Metadata};
+use std::fs::{DirBuilder, File, Metadata};
 use std::io::ErrorKind;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -214,6 +215,13 @@ impl Disk {
         }
         let made = target.symlink_metadata()?;
         if made.is_dir() { Ok(identity(&made)) } else { Err(Changed.into()) }
+    }
+
+    /// Creates a folder that only its owner may enter. One that exists stays as it is.
+    pub fn make_private_folder(&self, path: &str) -> Result<Option<Identity>> {
+        // `make_folder` meets any error again, and reports it.
+        DirBuilder::new().mode(0o700).create(self.at(path)?).ok();
+        self.make_folder(path)
     }
 
     pub fn relocate(&self, from: &str, to: &str) -> Result<()> {

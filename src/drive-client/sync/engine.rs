@@ -19,7 +19,7 @@ use super::remote::RemoteTree;
 use super::saving::Round;
 use super::scan::scan;
 use super::state::{Change, Pair, State, StateNotWritten};
-use super::tree::{LocalItem, Trees, below};
+use super::tree::{LocalItem, Trees, below, is_below, parent_of};
 use crate::client::{DriveClient, is_passing};
 use crate::session::FILES_MAX;
 use crate::sharing;
@@ -31,6 +31,8 @@ const COMMIT_INTERVAL: Duration = Duration::from_millis(500);
 /// pass continues.
 const ROUNDS_MAX: usize = 100;
 const IDLE_ROUNDS_MAX: usize = 3;
+/// A scan stops at each ignore file that is new, so nested ones take a scan for each level.
+const LEVELS_MAX: usize = 100;
 
 pub struct Engine {
     client: Arc<DriveClient>,
@@ -147,10 +149,13 @@ impl Engine {
         let brings_patterns = |operation: &Operation| {
             matches!(operation.action, Action::Download | Action::Resolve) && is_ignore_file(&operation.key)
         };
-        if operations.iter().any(brings_patterns) {
-            // They may name secrets of this machine.
-            operations.retain(|operation| !matches!(operation.action, Action::Upload { .. } | Action::MakeRemote));
-        }
+        // They may name secrets of this machine.
+        let arriving: Vec<String> =
+            operations.iter().filter(|one| brings_patterns(one)).map(|one| one.key.clone()).collect();
+        let must_wait =
+            |key: &str| arriving.iter().any(|file| parent_of(file).is_none_or(|folder| is_below(key, folder)));
+        operations
+            .retain(|one| !(matches!(one.action, Action::Upload { .. } | Action::MakeRemote) && must_wait(&one.key)));
         for operation in &operations {
             if self.trees.is_read_only && matches!(operation.action, Action::Upload { .. } | Action::MakeRemote) {
                 let why = "the folder is shared read-only, so this stays on this machine only";
@@ -163,7 +168,18 @@ impl Engine {
 
     /// Updates the trees of both sides. Returns whether something changed during the scan.
     async fn look(&mut self) -> Result<bool> {
+        for _ in 0..LEVELS_MAX {
+            let is_busy = self.look_once().await?;
+            if self.trees.unread.is_empty() {
+                return Ok(is_busy);
+            }
+        }
+        Ok(true)
+    }
+
+    async fn look_once(&mut self) -> Result<bool> {
         self.disk.check()?;
+        self.remote.follow_ignore_files(std::mem::take(&mut self.trees.unread));
         self.remote.read_ignore_file(self.disk.dir()).await?;
         self.remote.refresh(&self.client, &mut self.trees.remote).await?;
         self.trees.is_read_only = sharing::is_read_only(&self.client).await?;

@@ -1,14 +1,15 @@
 //! Names and paths that are excluded from the sync. They are neither reported nor changed on either side.
-//! Owns: the patterns of the command line, of the ignore file and of temporary files, and the choice of subfolders.
+//! Owns: the patterns of the command line, of ignore files and of temporary files, and the choice of subfolders.
 
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use glob::{MatchOptions, Pattern, PatternError};
 use onggi_base::text;
 use onggi_services::drive::name::{self, NameRule};
 
-use crate::sync::tree::{ancestors, is_below, key};
+use crate::sync::tree::{ancestors, is_below, key, name_of};
 
 const IGNORE_FILE: &str = ".onggiignore";
 const IGNORE_FILE_BYTES_MAX: u64 = 64 << 10;
@@ -68,6 +69,8 @@ pub struct Excluded {
     temporary: Patterns,
     given: Patterns,
     of_file: Patterns,
+    /// By key, the path of each subfolder in which a scan has found an ignore file, and its patterns.
+    nested: BTreeMap<String, (String, Patterns)>,
     /// Keys of the subfolders that are synced. If there are none, all are.
     only: Vec<String>,
 }
@@ -76,7 +79,7 @@ pub struct Excluded {
 struct Patterns {
     /// Patterns for the name of a file or folder at any depth.
     names: Vec<Pattern>,
-    /// Patterns for a path relative to the synced folder.
+    /// Patterns for a path relative to the synced folder, or to the folder of their ignore file.
     paths: Vec<Pattern>,
 }
 
@@ -125,11 +128,30 @@ fn with_literal_brackets(pattern: &str) -> String {
     pattern.replace("\\[", "[").replace("\\]", "]").replace('[', "[[]")
 }
 
-/// Notepad adds `.txt`, and Explorer hides it. After a conflict, this machine's patterns are in the conflicted copy.
+/// Notepad adds `.txt` and TextEdit `.rtf`, unseen. After a conflict, this machine's patterns are in the conflicted copy.
 pub fn is_ignore_file(path: &str) -> bool {
-    let path = path.to_ascii_lowercase();
-    let ending = path.strip_prefix(IGNORE_FILE).filter(|ending| !ending.contains('/'));
-    ending.is_some_and(|ending| matches!(ending, "" | ".txt") || ending.starts_with(" (conflicted copy"))
+    let name = name_of(path).to_ascii_lowercase();
+    let ending = name.strip_prefix(IGNORE_FILE);
+    ending.is_some_and(|ending| matches!(ending, "" | ".txt" | ".rtf") || ending.starts_with(" (conflicted copy"))
+}
+
+fn ignore_files(dir: &Path) -> std::io::Result<Vec<PathBuf>> {
+    let mut files = std::fs::read_dir(dir)?.collect::<std::io::Result<Vec<_>>>()?;
+    files.retain(|file| file.file_name().to_str().is_some_and(is_ignore_file));
+    files.sort_by_key(std::fs::DirEntry::file_name);
+    Ok(files.iter().map(std::fs::DirEntry::path).collect())
+}
+
+/// Returns `None` if none of the files exists any more.
+fn read_patterns(files: &[PathBuf]) -> Result<Option<Patterns>> {
+    let mut texts = Vec::new();
+    for file in files {
+        let read = read_lines(file);
+        if read.is_ok() || file.symlink_metadata().is_ok() {
+            texts.push(read.with_context(|| format!("the sync stops, because it cannot read {}", file.display()))?);
+        }
+    }
+    Ok((!texts.is_empty()).then(|| Patterns::of_lines(&texts.join("\n"))).transpose()?)
 }
 
 fn read_lines(file: &Path) -> Result<String> {
@@ -172,21 +194,29 @@ impl Excluded {
         Ok(Self { only, ..self })
     }
 
-    /// Reads the ignore files of the synced folder. Returns whether their patterns have changed. If a file cannot be
-    /// read, nothing may be synced: it may name secrets.
+    /// Reads the ignore files of the synced folder and of the followed subfolders. Returns whether their patterns have
+    /// changed. If a file cannot be read, nothing may be synced: it may name secrets.
     pub fn read_file(&mut self, dir: &Path) -> Result<bool> {
-        let listed = std::fs::read_dir(dir).and_then(Iterator::collect::<std::io::Result<Vec<_>>>);
-        let mut files = listed.with_context(|| format!("cannot read {}", dir.display()))?;
-        files.retain(|file| file.file_name().to_str().is_some_and(is_ignore_file));
-        files.sort_by_key(std::fs::DirEntry::file_name);
-        let mut lines = String::new();
-        for file in files.iter().map(std::fs::DirEntry::path) {
-            lines += &read_lines(&file)
-                .with_context(|| format!("the sync stops, because it cannot read {}", file.display()))?;
-            lines.push('\n');
+        let files = ignore_files(dir).with_context(|| format!("cannot read {}", dir.display()))?;
+        let of_file = read_patterns(&files)?.unwrap_or_default();
+        let mut nested = BTreeMap::new();
+        for (key, (folder, _)) in self.nested.iter().filter(|(_, (folder, _))| !self.has(folder)) {
+            // The scan reports a folder that cannot be listed, and finds its ignore file again later.
+            let files = ignore_files(&dir.join(folder)).unwrap_or_default();
+            nested.extend(read_patterns(&files)?.map(|patterns| (key.clone(), (folder.clone(), patterns))));
         }
-        let before = std::mem::replace(&mut self.of_file, Patterns::of_lines(&lines)?);
-        Ok(before != self.of_file)
+        let has_changed = of_file != self.of_file || nested != self.nested;
+        (self.of_file, self.nested) = (of_file, nested);
+        Ok(has_changed)
+    }
+
+    /// From now on, `read_file` also reads the ignore files of this subfolder.
+    pub fn follow(&mut self, folder: String) {
+        self.nested.insert(key(&folder), (folder, Patterns::default()));
+    }
+
+    pub fn follows(&self, folder: &str) -> bool {
+        self.nested.get(&key(folder)).is_some_and(|(followed, _)| followed == folder)
     }
 
     /// Returns whether a path is that of another program's temporary file.
@@ -205,7 +235,14 @@ impl Excluded {
             let path = key(path);
             self.only.iter().any(|only| path == *only || is_below(&path, only) || is_below(only, &path))
         };
-        self.given.has(path) || self.of_file.has(path) || !(self.only.is_empty() || is_chosen())
+        let is_named_in = |folder: &str| {
+            let patterns = self.nested.get(&key(folder));
+            patterns.zip(path.get(folder.len() + 1..)).is_some_and(|((_, patterns), rest)| patterns.has(rest))
+        };
+        self.given.has(path)
+            || self.of_file.has(path)
+            || (!self.nested.is_empty() && ancestors(path).any(is_named_in))
+            || !(self.only.is_empty() || is_chosen())
     }
 }
 

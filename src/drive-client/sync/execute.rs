@@ -155,7 +155,10 @@ impl OperationContext<'_> {
     fn make_local(&self, key: &str) -> Result<Vec<Change>> {
         let remote = self.remote(key)?;
         let path = self.local_path(remote);
-        let identity = self.disk.make_folder(&path)?;
+        // The drive has no permissions of folders, but all files of a 0700 folder are private.
+        let files = || below(&self.trees.remote, key).filter_map(|(at, entry)| Some((at, entry.file()?)));
+        let is_private = files().all(|(_, file)| file.private) && files().any(|(at, _)| parent_of(at) == Some(key));
+        let identity = if is_private { self.disk.make_private_folder(&path)? } else { self.disk.make_folder(&path)? };
         Ok(self.remember(key, &Local { path, identity, item: LocalItem::Folder }, remote))
     }
 

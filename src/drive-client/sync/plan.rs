@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use time::OffsetDateTime;
 
-use crate::sync::tree::{Local, LocalItem, Remote, RemoteItem, Synced, SyncedItem, Trees, ancestors, below};
+use crate::sync::excluded::is_ignore_file;
+use crate::sync::tree::{Local, LocalItem, Remote, RemoteItem, Synced, SyncedItem, Trees, ancestors, below, parent_of};
 
 /// Dates that are closer count as equal, because FAT stores every other second.
 const DATE_STEP_NS: u128 = 2_000_000_000;
@@ -211,8 +212,15 @@ fn follow_attributes(local: &Local, remote: &Remote, synced: &Synced) -> Option<
 
 fn only_here(trees: &Trees, key: &str, local: &Local) -> Option<Action> {
     let was_synced = !is_changed_here(trees, key);
+    // Without its ignore file, what is left of a deleted folder would be uploaded.
+    let is_left =
+        |folder: &&str| is_ignore_file(key) && !trees.remote.contains_key(*folder) && trees.has_strangers(folder);
+    let guarded = parent_of(key).filter(is_left);
     match &local.item {
-        LocalItem::File(_) if was_synced => Some(Action::RemoveLocal),
+        LocalItem::File(_) if was_synced => match guarded {
+            None => Some(Action::RemoveLocal),
+            Some(folder) => (!is_only_unsyncable(trees, folder)).then_some(Action::Upload { over: None }),
+        },
         LocalItem::File(_) => Some(Action::Upload { over: None }),
         LocalItem::Folder if was_synced && is_untouched_here(trees, key) => Some(Action::RemoveLocal),
         // The folder is kept, because it contains entries that cannot be synced.

@@ -130,6 +130,13 @@ impl RemoteTree {
         Ok(())
     }
 
+    /// `read_ignore_file` must come before the next scan.
+    pub fn follow_ignore_files(&mut self, folders: Vec<String>) {
+        for folder in folders {
+            self.excluded.follow(folder);
+        }
+    }
+
     pub fn excluded(&self) -> &Excluded {
         &self.excluded
     }

@@ -15,7 +15,7 @@ use onggi_services::drive::name;
 use crate::attributes::{is_executable, is_private};
 use crate::hashed_file::HashedFile;
 use crate::sync::disk::HIDDEN;
-use crate::sync::excluded::Excluded;
+use crate::sync::excluded::{Excluded, is_ignore_file};
 use crate::sync::saving::{self, Temporary};
 use crate::sync::tree::{Identity, Local, LocalFile, LocalItem, SECOND_NS, Stamp, Synced, Tree, Trees, key};
 
@@ -50,8 +50,9 @@ pub fn scan(dir: &Path, root: &str, excluded: &Excluded, trees: &mut Trees) -> R
         }
     }
     let Scan { found, temporary, is_busy, .. } = scan;
-    let Trees { local, unsyncable, twins, busy, .. } = found;
+    let Trees { local, unsyncable, twins, busy, unread, .. } = found;
     (trees.local, trees.unsyncable, trees.twins, trees.busy) = (local, unsyncable, twins, busy);
+    trees.unread = unread;
     saving::hold(trees, &temporary);
     Ok(is_busy)
 }
@@ -70,6 +71,13 @@ struct Scan<'a> {
 impl Scan<'_> {
     /// Scans the entries of a folder. Returns its subfolders.
     fn folder(&mut self, folder: &str, entries: Vec<DirEntry>) -> Vec<String> {
+        let has_patterns = |entry: &DirEntry| entry.file_name().to_str().is_some_and(is_ignore_file);
+        if !folder.is_empty() && entries.iter().any(has_patterns) && !self.excluded.follows(folder) {
+            self.found.unsyncable.insert(key(folder), String::new());
+            self.found.unread.push(folder.to_owned());
+            self.is_busy = true;
+            return Vec::new();
+        }
         let mut by_key: BTreeMap<String, Vec<(String, DirEntry)>> = BTreeMap::new();
         for entry in entries {
             let name = entry.file_name();

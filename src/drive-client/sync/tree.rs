@@ -211,6 +211,8 @@ pub struct Trees {
     pub twins: BTreeSet<String>,
     /// Paths of files that were changed while they were read.
     pub busy: Vec<String>,
+    /// Paths of subfolders that were not scanned, because their ignore files have not been read yet.
+    pub unread: Vec<String>,
     /// The folder is shared with the user as a viewer.
     pub is_read_only: bool,
 }

@@ -77,6 +77,7 @@ async fn a_private_file_stays_private() {
     assert!(one.command().arg("put").arg(one.at("key")).output().unwrap().status.success());
     assert!(two.command().args(["get", "/key", "--to"]).arg(two.at("got")).output().unwrap().status.success());
     assert_eq!(["key", "ssh/key", "got/key"].map(|name| two.at(name).metadata().unwrap().mode() & 0o777), [0o600; 3]);
+    assert_eq!(two.at("ssh").metadata().unwrap().mode() & 0o777, 0o700);
     // Only a client that knows permissions can open the file up.
     fs::set_permissions(two.at("key"), Permissions::from_mode(0o644)).unwrap();
     two.sync();

@@ -51,6 +51,26 @@ async fn the_ignore_file_of_the_drive_arrives_before_anything_is_uploaded() {
 }
 
 #[tokio::test]
+async fn the_ignore_file_of_a_subfolder_counts_there_even_after_the_folder_is_deleted() {
+    let node = Node::start(&[]);
+    let ana = Client::of(&node, "ana").await;
+    let one = Machine::of(&node, "ana", "one");
+    one.write("app/.onggiignore", b"*.env\n/build\n");
+    for name in ["a.env", "app/build", "app/src/b.env", "app/src/build"] {
+        one.write(name, b"text");
+    }
+    one.sync();
+    let synced = ["/Docs/a.env", "/Docs/app/", "/Docs/app/.onggiignore", "/Docs/app/src/", "/Docs/app/src/build"];
+    let mut paths = ana.paths("/Docs").await;
+    paths.sort();
+    assert_eq!(paths, synced);
+    ana.call("/files/delete", json!({ "path": "/Docs/app" })).await.ok();
+    one.sync();
+    assert_eq!(ana.paths("/Docs").await, ["/Docs/a.env"]);
+    assert_eq!(one.read("app/src/b.env"), b"text");
+}
+
+#[tokio::test]
 async fn what_was_not_chosen_is_neither_fetched_nor_deleted() {
     let node = Node::start(&[]);
     let ana = Client::of(&node, "ana").await;
