@@ -1,9 +1,9 @@
 //! The bucket of a drive: keys are paths, and deleting the key of a folder does not delete its contents.
 
 use aws_sdk_s3::Client;
-use aws_sdk_s3::types::{Delete, ObjectIdentifier};
+use aws_sdk_s3::types::{CompletedMultipartUpload, CompletedPart, Delete, ObjectIdentifier};
 
-use crate::support::{other_client, status};
+use crate::support::{client, other_client, status, unique};
 
 const BUCKET: &str = "other--drive";
 
@@ -35,4 +35,38 @@ async fn to_delete_the_name_of_a_folder_deletes_nothing() {
     assert_eq!(folder().await, 200, "an empty folder is an object that nobody lists");
     delete("photos/2024/").await;
     assert_eq!(folder().await, 404);
+}
+
+#[tokio::test]
+async fn a_private_file_stays_private_until_the_metadata_says_otherwise() {
+    let (client, drive, key) = (client().await, "root--drive", unique("private"));
+    // Another test may have created it.
+    let _ = client.create_bucket().bucket(drive).send().await;
+    let put = || client.put_object().bucket(drive).key(&key);
+    let is_private = async || {
+        let head = client.head_object().bucket(drive).key(&key).send().await.unwrap();
+        head.metadata().and_then(|pairs| pairs.get("private")).is_some_and(|value| value == "true")
+    };
+    put().metadata("private", "true").send().await.unwrap();
+    put().send().await.unwrap();
+    assert!(is_private().await);
+
+    let upload = client.create_multipart_upload().bucket(drive).key(&key).send().await.unwrap().upload_id.unwrap();
+    let part =
+        client.upload_part().bucket(drive).key(&key).upload_id(&upload).part_number(1).body(b"part".to_vec().into());
+    let part = CompletedPart::builder().part_number(1).set_e_tag(part.send().await.unwrap().e_tag).build();
+    let parts = CompletedMultipartUpload::builder().parts(part).build();
+    client
+        .complete_multipart_upload()
+        .bucket(drive)
+        .key(&key)
+        .upload_id(&upload)
+        .multipart_upload(parts)
+        .send()
+        .await
+        .unwrap();
+    assert!(is_private().await);
+
+    put().metadata("private", "false").send().await.unwrap();
+    assert!(!is_private().await);
 }

@@ -13,7 +13,7 @@ use super::new_file::FileTarget;
 use crate::error::{Error, Result};
 
 const EXECUTABLE: &str = "executable";
-const PRIVATE: &str = "private";
+pub(super) const PRIVATE: &str = "private";
 /// In seconds since 1970, as rclone reads and writes it.
 const MODIFIED: &str = "mtime";
 

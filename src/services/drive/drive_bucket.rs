@@ -8,6 +8,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use onggi_cluster::id::{OwnerKey, UserId, VersionId};
 use onggi_cluster::metadata::bucket::BucketRecord;
 use onggi_cluster::metadata::master_keys::MasterKeys;
+use onggi_cluster::metadata::object::ObjectHeaders;
 use onggi_cluster::metadata::object::command::{PutObject, VersionSelector, WriteCondition};
 use onggi_cluster::metadata::outcome::{EntryChanged, ObjectDeleted, ObjectWritten, Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
@@ -17,6 +18,7 @@ use onggi_cluster::metadata::upload::CompleteUpload;
 use sha2::Sha256;
 
 use crate::access::principal::{Principal, Secret};
+use crate::drive::attributes::{Attributes, PRIVATE};
 use crate::drive::rewind::BRAKE;
 use crate::error::{Error, Result};
 use crate::fresh::KeyPair;
@@ -41,17 +43,32 @@ impl DriveBucket<'_> {
             DriveKey::Folder(path) if put.content.bytes == 0 => return self.create_folder(path).await,
             DriveKey::Folder(_) => return Err(Error::Refused(Refusal::NotAFile)),
         };
+        let headers = self.with_privacy(path.clone(), put.headers).await?;
         let file = NewFile {
             etag: put.etag,
             checksum: put.checksum,
             content_hash: None,
-            headers: put.headers,
+            headers,
             tags: put.tags,
             client_modified_ms: None,
         };
         let mode = WriteMode::Replace(put.condition);
         let put = PutFile { path, mode, rename: None, content: put.content, file };
         written(self.change_entry(TreeChange::PutFile(put)).await?)
+    }
+
+    /// A private file stays private, unless the client's own metadata says otherwise.
+    pub(crate) async fn with_privacy(&self, path: TreePath, mut headers: ObjectHeaders) -> Result<ObjectHeaders> {
+        if headers.user_metadata.iter().any(|(name, _)| name == PRIVATE) {
+            return Ok(headers);
+        }
+        let (tree, at) = (bucket_view::tree_of(self.owner, self.bucket), At::Path(path));
+        let found = self.metadata.read_owner(self.owner, move |view| tree::query::find(view, tree, &at)).await?;
+        let file = found.as_ref().and_then(|found| found.record.file());
+        if file.is_some_and(|file| Attributes::of(&file.head).private.is_some()) {
+            headers.user_metadata.push((PRIVATE.to_owned(), true.to_string()));
+        }
+        Ok(headers)
     }
 
     /// Creates a folder. Succeeds if it exists already.

@@ -119,7 +119,12 @@ impl MultipartService {
         Self { metadata, data, objects, encryption }
     }
 
-    pub async fn create(&self, principal: &Principal, target: ObjectTarget, options: CreateOptions) -> Result<Begun> {
+    pub async fn create(
+        &self,
+        principal: &Principal,
+        target: ObjectTarget,
+        mut options: CreateOptions,
+    ) -> Result<Begun> {
         let in_bucket = self
             .metadata
             .read_bucket(principal, &target.bucket, |view, owner, bucket| {
@@ -128,9 +133,18 @@ impl MultipartService {
             .await?;
         if bucket_view::is_drive(&in_bucket.bucket) {
             // Refuse an invalid key before the data is sent.
-            DriveKey::parse(target.key.as_str())?;
+            let key = DriveKey::parse(target.key.as_str())?;
             if options.origin.is_some() {
                 return Err(Error::Refused(Refusal::WrongBucketKind));
+            }
+            if let DriveKey::File(path) = key {
+                let drive = DriveBucket {
+                    metadata: &self.metadata,
+                    principal,
+                    owner: in_bucket.owner,
+                    bucket: &in_bucket.bucket,
+                };
+                options.headers = drive.with_privacy(path, options.headers).await?;
             }
         }
         self.data.check_space(in_bucket.owner)?;
