@@ -75,6 +75,9 @@ async fn a_client_that_resumes_gets_rid_of_stale_chunks() {
         ("DELETE", "3", "", 204),
         ("DELETE", "3", "", 404),
         ("PUT", "2", "bc", 201),
+        ("PUT", "4", "d", 201),
+        ("PUT", "4", "", 201),
+        ("PUT", "5", "", 201),
     ] {
         assert_eq!(ask(&ana, method, name, 3, body.as_bytes()).await.status, status, "{method} {name}");
     }

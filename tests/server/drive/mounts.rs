@@ -371,6 +371,7 @@ async fn a_date_or_another_server_stops_a_change() {
     assert_eq!([ana.status("MKCOL @uploads/t").await, ana.status("PUT @uploads/t/1").await], [201; 2]);
     let before = [("if-unmodified-since", "Sun, 09 Sep 2001 01:46:39 GMT")];
     for (line, body) in [
+        ("GET /a", ""),
         ("PUT /a", "second"),
         ("DELETE /a", ""),
         ("MOVE /a /b", ""),

@@ -152,10 +152,15 @@ async fn chunks(asked: &Asked<'_>, (actor, session): &Open) -> Result<Vec<Row>> 
 async fn put(asked: &Asked<'_>, transfer: Transfer, name: &str, body: Body) -> Result<Response> {
     let no_name = || DriveError::invalid("a chunk is named by a number, by FIRST-LAST, or by up to 15 bytes of text");
     let name = ChunkName::parse(name).ok_or_else(no_name)?;
-    let bytes = request::content_length(&asked.head.headers).filter(|bytes| *bytes > 0);
+    let bytes = request::content_length(&asked.head.headers);
     let bytes =
         bytes.ok_or_else(|| DriveError::new(StatusCode::LENGTH_REQUIRED, "invalid", "a chunk needs a length"))?;
     let (mut actor, mut session) = transfer.open(asked).await?;
+    // A client may end with an empty chunk. It adds nothing, but replaces a chunk of the same name.
+    if bytes == 0 {
+        asked.drive.delete_chunk(&actor, &session, name).await?;
+        return Ok(StatusCode::CREATED.into_response());
+    }
     if session.record.bytes.is_some_and(|total| bytes > total) {
         return Err(Error::Refused(Refusal::SizeMismatch).into());
     }

@@ -34,6 +34,7 @@ pub async fn get(asked: &Asked<'_>, path: TreePath) -> Result<Response> {
         if asked.header("if-match").is_some_and(|tags| tags != "*" && !properties::is_among(&file.entry, tags)) {
             return Err(precondition_failed("the file has changed"));
         }
+        asked.check_unmodified(properties::modified_ms(&file.entry))?;
         let mut response =
             match download::answer_tagged(asked.drive, &file, &asked.head.headers, properties::etag(&file.entry)).await
             {
