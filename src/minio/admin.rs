@@ -27,7 +27,7 @@ use onggi_s3::reply::{self, Reply, ReplyBody};
 use onggi_s3::request_body::{self, DocumentProof};
 use onggi_s3::router::{Query, Target};
 use onggi_services::accounts::identity::{IdentityService, NewIamUser};
-use onggi_services::{Error, KeyPair, KeyPart, Principal, Secret, Services};
+use onggi_services::{Error, KeyPair, Principal, Secret, Services};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
@@ -261,10 +261,17 @@ pub fn existing<T>(found: Result<T, Error>) -> Result<Option<T>, Error> {
     }
 }
 
-/// Unlike Onggi's own secret keys, MinIO's may have spaces and any letters.
-pub fn key_pair(access_key: String, secret: String) -> Result<KeyPair, KeyPart> {
-    let stand_in = secret.chars().map(|character| if character.is_control() { ' ' } else { 'x' }).collect();
-    Ok(KeyPair { secret: Secret::new(secret), ..KeyPair::chosen(access_key, stand_in)? })
+/// Unlike Onggi's own secret keys, MinIO's may have spaces and any letters. The error uses `names` for the two parts.
+pub fn key_pair(access_key: String, secret: String, names: [&str; 2]) -> Result<KeyPair, String> {
+    if !(8..=128).contains(&secret.chars().count()) || secret.chars().any(char::is_control) {
+        return Err(format!("{} must have at least 8 characters, at most 128, and no control characters", names[1]));
+    }
+    let checked = KeyPair::chosen(access_key, "x".repeat(8)).map_err(|part| part.problem(names[0], names[1]))?;
+    Ok(KeyPair { secret: Secret::new(secret), ..checked })
+}
+
+fn chosen(access_key: String, secret: String) -> Result<KeyPair> {
+    key_pair(access_key, secret, ["The access key", "The secret key"]).map_err(Fault::invalid)
 }
 
 /// Checks the name of a user, group or policy. It cannot have the slash that separates kinds in stored names.

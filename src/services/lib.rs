@@ -25,7 +25,7 @@ pub use access::principal::Secret;
 pub use access::principal::{Principal, account_id, iam_arn, identity_arn, parse_account_id};
 pub use buckets::lifecycle::Expiry;
 pub use error::{BoxError, Error, ErrorKind, Result};
-pub use fresh::{KeyPair, KeyPart};
+pub use fresh::KeyPair;
 pub use name::{BucketName, ObjectKey, ObjectTarget};
 pub use objects::body::{Body, BodyClaims, BodyPiece, ChecksumClaim};
 pub use objects::found::{FoundObject, ObjectBytes, RESOLVE_ATTEMPTS_MAX};

@@ -15,7 +15,7 @@ use onggi_services::accounts::identity::{ALL_RIGHTS, KeyEntry, ROOT_KEY};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use crate::admin::{Call, PAGE, existing, key_pair};
+use crate::admin::{Call, PAGE, chosen, existing};
 use crate::fault::{Fault, Result};
 use crate::policy;
 
@@ -118,10 +118,6 @@ impl Terms {
             (None, None) => self.expires_ms.map(|_| KeyRights::Policy(ALL_RIGHTS.to_owned())),
         }
     }
-}
-
-fn chosen(access_key: String, secret: String) -> Result<KeyPair> {
-    key_pair(access_key, secret).map_err(|part| Fault::invalid(part.problem("The access key", "The secret key")))
 }
 
 fn is_service_account(key: &AccessKeyRecord, user: Option<&str>) -> bool {

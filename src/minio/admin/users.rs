@@ -9,7 +9,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use crate::admin::policies::policies_of;
-use crate::admin::{Call, check_name, done, existing, json_reply, key_pair};
+use crate::admin::{Call, check_name, chosen, done, existing, json_reply};
 use crate::fault::{Fault, Result};
 
 const DISABLED: &str = "disabled-by-mc";
@@ -44,8 +44,7 @@ impl Call<'_> {
         self.caller.require_unless_self(name, "CreateUser")?;
         let NewUser { secret_key, status } = self.opened().await?;
         let is_enabled = status.as_deref().filter(|status| !status.is_empty()).map_or(Ok(true), Self::is_enabled)?;
-        let pair = key_pair(name.to_owned(), secret_key);
-        let pair = pair.map_err(|part| Fault::invalid(part.problem("The access key", "The secret key")))?;
+        let pair = chosen(name.to_owned(), secret_key)?;
         let standing = self.own_key(name).await?;
         let user = self.ensure(name.to_owned(), IamKind::User, Vec::new()).await?;
         let rights = (Some(KeyRights::IamUser(name.to_owned())), None);

@@ -5,14 +5,13 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use onggi_admin::root_credentials::{ACCESS_KEY_VARIABLE, SECRET_KEY_VARIABLE};
 use onggi_base::text;
 use onggi_cluster::metadata::named_key::is_key_name;
 use onggi_cluster::metadata::notification::is_target_name;
-use onggi_services::accounts::check_password;
 use onggi_services::{KeyPair, Secret};
 use ring::hmac;
 
@@ -161,11 +160,7 @@ impl Environment {
             }
             _ => bail!("MINIO_ROOT_USER and MINIO_ROOT_PASSWORD belong together: set both"),
         };
-        let root =
-            key_pair(user, password).map_err(|part| anyhow!(part.problem("MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD")))?;
-        // Later, root's old key would already be gone.
-        check_password("root", &root.secret).context("MINIO_ROOT_PASSWORD")?;
-        Ok(root)
+        key_pair(user, password, ["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"]).map_err(anyhow::Error::msg)
     }
 
     fn given_parity(&mut self) -> Result<Option<usize>> {

@@ -66,7 +66,8 @@ fn arguments_and_variables_become_settings() {
         storage.failures_to_tolerate = 2
         cluster.peer_listen = 127.0.0.1:0
         observability.access_log = false
-        MINIO_SCANNER_SPEED has no equivalent, and is ignored"#]].assert_eq(&check(command, &variables));
+        MINIO_SCANNER_SPEED has no equivalent, and is ignored"#]]
+    .assert_eq(&check(command, &variables));
 }
 
 #[test]

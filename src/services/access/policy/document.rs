@@ -127,7 +127,8 @@ fn parse_statement(mut elements: Elements, context: &Context<'_>) -> Result<Stat
     elements.end()?;
     for key in conditions.iter().map(Condition::key) {
         // Earlier releases stored `s3:List*` with such a key.
-        let is_other = |action: &Action| action.scope() != Scope::Listing && *action != Action::ListTagsForResource;
+        let newer = [Action::ListTagsForResource, Action::ListenBucketNotification];
+        let is_other = |action: &Action| action.scope() != Scope::Listing && !newer.contains(action);
         if context.bucket.is_some() && key.is_of_listings() && actions.iter().any(is_other) {
             return Err(PolicyFault::malformed(
                 "Conditions do not apply to combination of actions and resources in statement",
