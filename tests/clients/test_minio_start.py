@@ -183,7 +183,7 @@ def test_plain_http_serves_the_console_but_no_drive(minio):
     for path in ["/files/download", "/remote.php/dav/files/root", "/s/token"]:
         assert browser.get(minio.console + path).json()["error"]["code"] == "needs_https"
     authority = minio.server.data_dir / "tls" / "ca.pem"
-    assert requests.post(minio.console.replace("http", "https") + "/files/list_folder", verify=authority).status_code == 401
+    assert requests.post(minio.console.replace("http", "https") + "/files/list", verify=authority).status_code == 401
 
 
 def test_the_default_password_is_warned_of_and_ends_at_the_next_start(tmp_path):

@@ -6,7 +6,7 @@
 pub const SAVING_FOLDER: &str = ".onggi-saving-";
 
 /// The beginnings and ends of the names of helper files.
-const HELPERS: [(&str, &str); 13] = [
+const HELPERS: [(&str, &str); 14] = [
     // macOS
     ("._", ""),
     ("(a document being saved by ", ")"),
@@ -19,6 +19,7 @@ const HELPERS: [(&str, &str); 13] = [
     (".", ".kate-swp"),
     (".#", ""),
     (".", ".swp"),
+    (".", ".swo"),
     (".", ".swx"),
     // JetBrains
     ("", "___jb_tmp___"),
