@@ -12,6 +12,7 @@ import pytest
 
 from drive_user import sign_up
 from endpoint import Endpoint
+from minio_hosts import Hosts
 from payload import build_tree
 from server import Server
 
@@ -129,3 +130,11 @@ def fetch(endpoint):
 def tree(tmp_path_factory) -> Path:
     """A tree of real files, which suites must not change."""
     return build_tree(tmp_path_factory.mktemp("tree") / "tree")
+
+
+@pytest.fixture
+def hosts(tmp_path):
+    hosts = Hosts(tmp_path)
+    yield hosts
+    for host in list(hosts.processes):
+        hosts.kill(host)

@@ -6,6 +6,7 @@ import subprocess
 import tempfile
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Self
 
 from endpoint import Endpoint
 from server import Server, free_ports
@@ -23,7 +24,7 @@ class MinioStart:
         self.endpoint = Endpoint(f"http://127.0.0.1:{self.port}", user, password)
         self.run = self.endpoint.runner(Path(tempfile.mkdtemp(dir=folder)))
 
-    def __enter__(self) -> "MinioStart":
+    def __enter__(self) -> Self:
         program, log = self.folder / "minio", self.folder / "minio.log"
         if not program.exists():
             program.symlink_to(Path(os.environ["ONGGI_BIN"]).resolve())

@@ -8,7 +8,6 @@ from minio import Minio
 from minio.credentials import WebIdentityProvider
 
 from test_iam import code_of
-from test_minio_hosts import hosts  # noqa: F401 (a fixture)
 from test_single_sign_on import CLIENT, SELF, Provider
 
 # As MinIO prints it for the client.
