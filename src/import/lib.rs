@@ -48,6 +48,9 @@ const LISTING: &str = "ListBucketResult";
 const JOBS: u16 = 16;
 
 #[derive(Debug, Default, Args)]
+#[command(
+    override_usage = "onggi admin import [OPTIONS] <URL>\n       onggi admin import [OPTIONS] --from-directory <DIR>"
+)]
 pub struct ImportArguments {
     /// S3 address of the other store, whose key is read from FROM_ACCESS_KEY and FROM_SECRET_KEY
     #[arg(value_name = "URL", required_unless_present = "directories", conflicts_with = "directories")]
