@@ -36,6 +36,9 @@ pub use remote_view::HeldView;
 pub(crate) use routing::Routing;
 pub(crate) use service::with_metadata_handlers;
 
+/// Log entries of one change: enough to check the locks of a billion versions. Two opposite renames would never end.
+const ENTRIES_MAX: usize = 100_000;
+
 /// The part of the key space that a read is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
@@ -77,13 +80,14 @@ impl MetadataClient {
     /// Continues if the caller is dropped. After the error `OutcomeUnknown`, the change may have been applied.
     /// A change that needs several log entries is sent until it is decided, unless the caller is dropped between two.
     pub async fn commit(&self, mut change: Change) -> Result<Outcome> {
-        loop {
+        for _ in 0..ENTRIES_MAX {
             let again = change.may_be_unfinished().then(|| Box::new(change.clone()));
             match (self.commit_once(change).await?, again) {
                 (Outcome::Unfinished, Some(again)) => change = *again,
                 (outcome, _) => return Ok(outcome),
             }
         }
+        Err(Error::new(ErrorKind::OutcomeUnknown, "the change is not complete, because others keep undoing its steps"))
     }
 
     async fn commit_once(&self, change: Change) -> Result<Outcome> {

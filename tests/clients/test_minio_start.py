@@ -21,6 +21,7 @@ KMS_KEY = "my-key:" + base64.b64encode(b"k" * 32).decode()
 def minio(tmp_path_factory):
     folder = tmp_path_factory.mktemp("minio")
     (folder / "data" / "by-mkdir").mkdir(parents=True)
+    (folder / "data" / "tls").mkdir()
     (folder / "file").write_text("hello")
     with MinioStart(folder, MINIO_DEFAULT_BUCKETS="uploads,other,open:download", MINIO_SCANNER_SPEED="slow") as started:
         yield started
@@ -65,6 +66,7 @@ def test_health_checks_and_what_the_environment_declares(minio):
     assert "1 drive online" in minio.mc("admin", "info", "s")
     s3, url = minio.endpoint.boto3(), minio.endpoint.url
     assert {"by-mkdir", "open", "other", "uploads"} <= {bucket["Name"] for bucket in s3.list_buckets()["Buckets"]}
+    assert code_of(s3.list_objects_v2, Bucket="tls") == "NoSuchBucket"
     for bucket in ["open", "other"]:
         s3.put_object(Bucket=bucket, Key="a", Body=b"a", ACL="public-read")
     assert [requests.get(f"{url}/{bucket}/a").status_code for bucket in ["open", "other"]] == [200, 403]
