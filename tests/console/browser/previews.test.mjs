@@ -10,6 +10,16 @@ stage((set) => ({ node, ana } = set))
 const give = (...files) => ana.page.setInputFiles('input[data-role=files]', files)
 const shows = (ask) => ana.page.waitForFunction(ask)
 
+/**
+ * Leaves a PDF by the button Next, which nothing may cover. The click is made in the page: while the viewer's process
+ * starts, Chromium on a busy machine loses some of the mouse's events for the page around it.
+ */
+async function stepPastThePaper() {
+  const next = ana.page.locator('dialog').getByRole('button', { name: 'Next', exact: true })
+  await next.hover()
+  await next.evaluate((button) => (button.focus(), button.click()))
+}
+
 /** A PNG with one red pixel. */
 const image = Buffer.from('iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAYAAAAfFcSJAAAADUlEQVR42mP8z8BQDwAEhQGAhKmMIQAAAABJRU5ErkJggg==', 'base64')
 
@@ -102,7 +112,7 @@ test('an image, a film, a sound, a paper and a letter', async () => {
     assert.ok(tries < 500, 'the PDF is not shown')
     await ana.page.waitForTimeout(100)
   }
-  await ana.page.click('dialog [aria-label=Next]')
+  await stepPastThePaper()
   assert.equal(await ana.page.textContent('dialog pre'), 'dear reader')
   await ana.page.keyboard.press('Escape')
 })
@@ -143,7 +153,7 @@ test('a preview fills the window, has an address, and Back closes it', async () 
   await ana.row('4.pdf').getByText('4.pdf').click()
   await page.waitForSelector('dialog iframe')
   assert.deepEqual(await page.locator('dialog').boundingBox(), { x: 0, y: 0, ...page.viewportSize() })
-  await ana.clicks('Next')
+  await stepPastThePaper()
   await page.waitForURL('**/drive?preview=/5.txt')
   await page.goBack()
   await page.waitForSelector('dialog', { state: 'detached' })
