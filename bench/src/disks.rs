@@ -7,7 +7,7 @@
 
 mod probes;
 mod rebuilds;
-mod server;
+pub mod server;
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -123,7 +123,8 @@ pub async fn run(options: &DisksOptions) -> anyhow::Result<Comparison> {
     let mut setups = Vec::new();
     for (product, binary) in binaries {
         let binary = binary.canonicalize().with_context(|| format!("find {}", binary.display()))?;
-        setups.push(Setup { product, binary, dirs: dirs.clone(), settings: options.settings.clone() });
+        let settings = options.settings.clone();
+        setups.push(Setup { product, binary, dirs: dirs.clone(), settings, detects_devices: false });
     }
     let mut results: Vec<Results> = setups.iter().map(|setup| Results::new(setup.product)).collect();
     for (setup, results) in setups.iter().zip(&mut results) {

@@ -1,7 +1,7 @@
 //! `bench` measures this machine, S3 servers, drives and clusters, and compares two servers.
 //! Owns: the command line.
-//! Does not own: starting servers, which must be running. Only `bench cluster` and `bench disks` start their own,
-//! because they also kill nodes and take disks away.
+//! Does not own: starting servers, which must be running. Only `bench cluster`, `bench disks` and
+//! `bench hard-disks` start their own, because they also kill nodes and take disks away.
 
 mod calibration;
 mod cluster;
@@ -10,6 +10,7 @@ mod disks;
 mod drive;
 mod endpoint;
 mod figures;
+mod hard_disks;
 mod placement;
 mod process;
 mod prometheus;
@@ -38,6 +39,11 @@ enum Command {
     Compare(compare::CompareOptions),
     /// Measure a machine with several disks, before and after it loses one, beside MinIO on the same disks.
     Disks(disks::DisksOptions),
+    /// Measure rates, seeks and flushes on model hard disks, beside MinIO, or while one disk hangs. Needs root.
+    HardDisks(hard_disks::HardDisksOptions),
+    /// Run one disk of `hard-disks`.
+    #[command(hide = true)]
+    ModelDisk(hard_disks::ModelDiskOptions),
     /// Measure a drive: small files, polls for changes, the end of a large upload.
     Drive(drive::DriveOptions),
     /// Start a cluster on this machine and measure throughput, and what clients see while nodes die and groups split,
@@ -58,6 +64,8 @@ fn main() -> anyhow::Result<()> {
         Command::Placement(options) => placement::run(&options)?.print(arguments.json),
         Command::Compare(options) => runtime()?.block_on(compare::run(&options))?.print(arguments.json),
         Command::Disks(options) => runtime()?.block_on(disks::run(&options))?.print(arguments.json),
+        Command::HardDisks(options) => runtime()?.block_on(hard_disks::run(&options))?.print(arguments.json),
+        Command::ModelDisk(options) => hard_disks::run_disk(&options),
     }
 }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use http::Method;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::task::spawn_blocking;
@@ -50,6 +51,8 @@ pub struct Setup {
     pub dirs: Vec<PathBuf>,
     /// Settings of Onggi.
     pub settings: Vec<String>,
+    /// Whether directories on one device count as one disk. Otherwise directories may stand for disks.
+    pub detects_devices: bool,
 }
 
 impl Setup {
@@ -68,8 +71,7 @@ impl Setup {
                     command.arg("--data-dir").arg(data_dir);
                 }
                 command.args(["--s3-listen", s3, "--web-listen", web, "--peer-listen", &free_address()?]);
-                // Directories may stand for disks.
-                command.env("ONGGI_STORAGE_DETECT_DEVICES", "false");
+                command.env("ONGGI_STORAGE_DETECT_DEVICES", self.detects_devices.to_string());
                 for setting in &self.settings {
                     command.args(["--set", setting]);
                 }
@@ -126,6 +128,7 @@ pub struct Server {
     /// `None` for a server that does not report whether it has all copies.
     pub monitor: Option<Monitor>,
     pub product: Product,
+    command: Command,
     process: Child,
     data_dirs: Vec<PathBuf>,
     /// The working directory, so that no configuration file is found, with the log.
@@ -153,14 +156,31 @@ impl Server {
             data_dirs: data_dirs.clone(),
         });
         let endpoint = Endpoint::parse(&format!("http://{ACCESS_KEY}:{SECRET_KEY}@{s3}"), None)?;
-        let mut server = Self { endpoint, monitor, product: setup.product, process, data_dirs, home };
-        server.wait_for_answer().await?;
-        if let Some(monitor) = &server.monitor
+        let mut server = Self { endpoint, monitor, product: setup.product, command, process, data_dirs, home };
+        server.wait_until_ready().await?;
+        Ok(server)
+    }
+
+    /// Stops the server in order, and starts it again, so that it has no object in its own memory.
+    pub async fn restart(&mut self) -> anyhow::Result<()> {
+        let (begun, name) = (Instant::now(), self.product.name());
+        kill_process(Pid::from_child(&self.process), Signal::TERM)?;
+        while self.process.try_wait()?.is_none() {
+            ensure!(begun.elapsed() < START_MAX, "{name} has not stopped after {START_MAX:?}:\n{}", self.end_of_log());
+            sleep(POLL).await;
+        }
+        self.process = self.command.spawn().with_context(|| format!("start {name} again"))?;
+        self.wait_until_ready().await
+    }
+
+    async fn wait_until_ready(&mut self) -> anyhow::Result<()> {
+        self.wait_for_answer().await?;
+        if let Some(monitor) = &self.monitor
             && !monitor.wait_for_copies().await?
         {
-            server.monitor = None;
+            self.monitor = None;
         }
-        Ok(server)
+        Ok(())
     }
 
     async fn wait_for_answer(&mut self) -> anyhow::Result<()> {

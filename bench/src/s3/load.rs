@@ -68,6 +68,8 @@ pub struct LoadResults {
     pub kinds: BTreeMap<Kind, KindRecord>,
     pub failures: u64,
     pub failure_messages: Vec<String>,
+    /// Of all operations, also those that failed.
+    pub longest_wait: Duration,
 }
 
 pub struct KindRecord {
@@ -77,7 +79,13 @@ pub struct KindRecord {
 
 impl LoadResults {
     fn new() -> Self {
-        Self { seconds: 0.0, kinds: BTreeMap::new(), failures: 0, failure_messages: Vec::new() }
+        Self {
+            seconds: 0.0,
+            kinds: BTreeMap::new(),
+            failures: 0,
+            failure_messages: Vec::new(),
+            longest_wait: Duration::ZERO,
+        }
     }
 
     fn record(&mut self, kind: Kind, latency: Duration, bytes: u64) -> anyhow::Result<()> {
@@ -113,6 +121,7 @@ impl LoadResults {
         let failures = self.failures + other.failures;
         other.failure_messages.into_iter().for_each(|message| self.fail(message));
         self.failures = failures;
+        self.longest_wait = self.longest_wait.max(other.longest_wait);
         Ok(())
     }
 }
@@ -151,7 +160,9 @@ async fn work(
     let mut recorded = LoadResults::new();
     let mut random = SmallRng::seed_from_u64(number);
     while let Some(due) = pace.turn(start).await {
-        match workload.once(&mut client, &mut random).await {
+        let outcome = workload.once(&mut client, &mut random).await;
+        recorded.longest_wait = recorded.longest_wait.max(due.elapsed());
+        match outcome {
             Ok(Some(done)) => recorded.record(done.kind, due.elapsed(), done.bytes)?,
             Ok(None) => break,
             Err(error) => {

@@ -21,6 +21,8 @@ pub struct Report {
     pub kinds: Vec<KindReport>,
     pub failures: u64,
     pub failure_messages: Vec<String>,
+    /// Of all operations, also those that failed.
+    pub longest_wait_seconds: f64,
     pub server: Option<ServerReport>,
     pub counters: Samples,
 }
@@ -79,6 +81,7 @@ impl Report {
             kinds,
             failures: recorded.failures,
             failure_messages: recorded.failure_messages,
+            longest_wait_seconds: recorded.longest_wait.as_secs_f64(),
             server,
             counters: counted,
         }

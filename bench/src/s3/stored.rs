@@ -39,6 +39,11 @@ impl StoredObjects {
         measure(endpoint, &Arc::new(self.workload.first_gets(objects)), &self.options).await
     }
 
+    /// Measures one GET of each object, or of as many as the time allows, in random order.
+    pub async fn get_shuffled(&self, endpoint: &Endpoint) -> anyhow::Result<Report> {
+        measure(endpoint, &Arc::new(self.workload.shuffled_first_gets()), &self.options).await
+    }
+
     pub fn count(&self) -> u64 {
         self.workload.stored()
     }

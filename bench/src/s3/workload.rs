@@ -9,6 +9,7 @@ use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use http::Method;
 use http_body_util::BodyExt;
+use rand::seq::SliceRandom;
 use rand::{Rng, RngExt, SeedableRng, rngs::SmallRng};
 
 use crate::s3::LoadOptions;
@@ -46,6 +47,8 @@ pub struct Workload {
     /// Number of the next prepared object, if each is taken once: to be deleted, or for its first read.
     next_once: AtomicU64,
     reads_once: bool,
+    /// The order in which objects are taken once. Empty for the order in which they were stored.
+    order: Vec<u64>,
 }
 
 /// A finished operation, and the bytes of objects that it transferred.
@@ -76,6 +79,7 @@ impl Workload {
             next_put: AtomicU64::new(objects),
             next_once: AtomicU64::new(0),
             reads_once: false,
+            order: Vec::new(),
         }
     }
 
@@ -91,6 +95,7 @@ impl Workload {
             run: self.run.clone(),
             next_put: AtomicU64::new(stored),
             next_once: AtomicU64::new(0),
+            order: Vec::new(),
             ..*self
         }
     }
@@ -100,8 +105,16 @@ impl Workload {
         Self { next_once: AtomicU64::new(objects.start), reads_once: true, ..self.gets(objects.end) }
     }
 
+    /// Like `first_gets` of all objects, in random order, so that none is read ahead with the one stored before it.
+    pub fn shuffled_first_gets(&self) -> Self {
+        let mut order: Vec<u64> = (0..self.stored()).collect();
+        order.shuffle(&mut SmallRng::seed_from_u64(self.size));
+        Self { order, ..self.first_gets(0..u64::MAX) }
+    }
+
     fn take_once(&self) -> Option<u64> {
-        Some(self.next_once.fetch_add(1, Ordering::Relaxed)).filter(|number| *number < self.objects)
+        let turn = self.next_once.fetch_add(1, Ordering::Relaxed);
+        (turn < self.objects).then(|| self.order.get(turn as usize).copied().unwrap_or(turn))
     }
 
     /// Runs one operation. Returns `None` when no object is left to delete, or to read once.
@@ -263,7 +276,21 @@ const ENCODED: &percent_encoding::AsciiSet =
 
 #[cfg(test)]
 mod tests {
-    use super::element;
+    use std::sync::atomic::Ordering;
+
+    use super::{Workload, element};
+    use crate::s3::LoadOptions;
+
+    #[test]
+    fn shuffled_first_gets_take_each_object_once() {
+        let puts = Workload::new(&LoadOptions::of_puts("bucket".into(), 1, 1, 1.0));
+        puts.next_put.store(100, Ordering::Relaxed);
+        let gets = puts.shuffled_first_gets();
+        let mut taken: Vec<u64> = std::iter::from_fn(|| gets.take_once()).collect();
+        assert!(!taken.is_sorted());
+        taken.sort_unstable();
+        assert_eq!(taken, (0..100).collect::<Vec<u64>>());
+    }
 
     #[test]
     fn an_upload_id_is_found_and_encoded() {
