@@ -39,6 +39,8 @@ enum Noun {
     Limits,
     /// Copy the buckets of another S3 store or of MinIO's directories, with all versions; repeat it until the switch
     Import(onggi_import::ImportArguments),
+    /// Free the space of MinIO's files after a start has taken its data over; MinIO cannot be used again
+    RemoveMinioFiles(onggi_minio::RemoveArguments),
     /// Back up everything to a folder or an S3 store, and restore it into a new cluster
     #[command(subcommand)]
     Backup(onggi_backup::BackupCommand),
@@ -89,6 +91,7 @@ pub async fn run(arguments: AdminArguments) -> anyhow::Result<()> {
     let noun = match noun {
         // Some of these need no cluster.
         Noun::Backup(command) => return onggi_backup::run(&connection, command).await,
+        Noun::RemoveMinioFiles(arguments) => return onggi_minio::remove_files(&arguments, connection.json),
         noun => noun,
     };
     let client = AdminClient::new(&connection)?;
@@ -100,7 +103,7 @@ pub async fn run(arguments: AdminArguments) -> anyhow::Result<()> {
         Noun::Bucket(command) => bucket::run(&client, command, json).await,
         Noun::Apply(arguments) => apply::run(&client, arguments, json).await,
         Noun::Limits => limit::list(&client, json).await,
-        Noun::Import(arguments) => onggi_import::run(&client, &connection, arguments).await,
+        Noun::Import(arguments) => onggi_import::run(&client, &connection, arguments, onggi_minio::secrets).await,
         Noun::Cluster(command) => cluster::run(&client, command, json).await,
         Noun::Group(command) => group::run(&client, command, json).await,
         Noun::Lost(command) => lost::run(&client, command, json).await,
@@ -113,7 +116,7 @@ pub async fn run(arguments: AdminArguments) -> anyhow::Result<()> {
         Noun::MasterKey(command) => master_key::run(&client, command, json).await,
         Noun::Clock(command) => clock::run(&client, command, json).await,
         Noun::Trace(arguments) => trace::run(&client, arguments, json).await,
-        Noun::Ca | Noun::Backup(_) => Ok(()),
+        Noun::Ca | Noun::Backup(_) | Noun::RemoveMinioFiles(_) => Ok(()),
     }
 }
 

@@ -115,16 +115,29 @@ async fn serve(inputs: Inputs, options: Options) -> anyhow::Result<()> {
         _ = terminate.recv() => return Ok(()),
         _ = interrupt.recv() => return Ok(()),
     };
-    node.announce(welcome);
-    let restart = node.restart();
-    tokio::select! {
-        _ = terminate.recv() => tracing::info!("SIGTERM: stopping"),
-        _ = interrupt.recv() => tracing::info!("SIGINT: stopping"),
-        () = restart.cancelled() => {
-            export::flush().await;
-            return Err(start_again(&node));
+    let (restart, mut import, mut is_ready) = (node.restart(), node.import(), false);
+    let stopped_by = loop {
+        tokio::select! {
+            imported = &mut import, if !is_ready => match imported {
+                Ok(()) => {
+                    is_ready = true;
+                    node.announce(welcome);
+                }
+                Err(error) => break Err(error),
+            },
+            _ = terminate.recv() => break Ok("SIGTERM"),
+            _ = interrupt.recv() => break Ok("SIGINT"),
+            () = restart.cancelled() => {
+                export::flush().await;
+                return Err(start_again(&node));
+            }
+            failed = node.failed() => break Err(failed),
         }
-        failed = node.failed() => {
+    };
+    drop(import);
+    match stopped_by {
+        Ok(name) => tracing::info!("{name}: stopping"),
+        Err(failed) => {
             node.stop().await;
             export::flush().await;
             return Err(failed);

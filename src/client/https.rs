@@ -2,6 +2,7 @@
 //! Owns: which certificate authorities are trusted, and how errors of the connection and of the server are reported.
 
 use std::ffi::OsString;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -177,6 +178,14 @@ impl AdminClient {
         })?;
         let http = client(authority(connection.ca.clone(), data_dir).as_deref()).map_err(or_another_disk)?;
         Ok(Self { endpoint, credentials, http })
+    }
+
+    /// For a listener of this process, which has no TLS.
+    pub fn on_loopback(address: SocketAddr, credentials: KeyPair) -> Result<Self> {
+        anyhow::ensure!(address.ip().is_loopback(), "{address} needs TLS");
+        let plain = HttpsConnectorBuilder::new().with_tls_config(client_tls(None)?).https_or_http().enable_http1();
+        let http = Client::builder(TokioExecutor::new()).build(plain.build());
+        Ok(Self { endpoint: format!("http://{address}"), credentials, http })
     }
 
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {

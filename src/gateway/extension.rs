@@ -1,13 +1,15 @@
 //! Extension: what a layer at the edge adds to a node, such as the endpoints of another store.
 
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
-use http::Request;
+use futures::future::{BoxFuture, LocalBoxFuture};
+use http::{HeaderMap, Request};
 use onggi_admin::router::System;
 use onggi_base::config::setting::HostPort;
 use onggi_base::observability::metrics::Metrics;
+use onggi_cluster::placement::Safety;
 use onggi_s3::reply::Reply;
 use onggi_s3::{RequestInfo, S3Api};
 use onggi_services::{Secret, Services};
@@ -30,6 +32,16 @@ pub struct Lasting<'a> {
     pub info: &'a RequestInfo,
 }
 
+/// A node that serves nobody but the import of its extension, in plain HTTP on loopback.
+pub struct Private<'a> {
+    pub s3: SocketAddr,
+    pub admin: SocketAddr,
+    /// Empty if any is accepted.
+    pub region: &'a str,
+    pub system: &'a dyn System,
+    pub safety: &'a dyn Fn() -> Safety,
+}
+
 /// Takes the place of `cluster.join` and its token.
 pub struct Invitation {
     pub member: HostPort,
@@ -46,6 +58,15 @@ pub trait Extension: Send + Sync + 'static {
 
     /// Runs at each start before requests are accepted, and again if the cluster did not answer. It may create root.
     fn prepare<'a>(&'a self, services: &'a Services, cluster_name: &'a str) -> BoxFuture<'a, anyhow::Result<()>>;
+
+    /// Returns how far `import` is, as long as it is needed. Anybody may read this, so it names no bucket.
+    fn import_progress(&self) -> Option<String>;
+
+    /// Runs after `prepare`, which runs again afterwards. Until then, the node is not ready. May be dropped at any time.
+    fn import<'a>(&'a self, node: Private<'a>) -> LocalBoxFuture<'a, anyhow::Result<()>>;
+
+    /// Returns whether a request names the key of `import`. The APIs verify its signature.
+    fn is_of_import(&self, headers: &HeaderMap) -> bool;
 
     /// Returns sentences for the log and the status.
     fn warnings(&self) -> Vec<String>;

@@ -18,6 +18,7 @@ mod users;
 mod version;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
@@ -37,7 +38,7 @@ use crate::ceph::Ceph;
 use crate::directory::{Directory, keep_readable};
 use crate::listing::{Entry, Listing, NULL, Pair, pair_up};
 use crate::report::Report;
-pub use crate::report::{Counts, Progress};
+pub use crate::report::{Counts, Observer};
 use crate::source::Source;
 use crate::version::Version;
 
@@ -128,17 +129,19 @@ impl Bucket<'_> {
     }
 }
 
+/// `secrets` reads those of MinIO, for its directories.
 #[inline(never)]
 pub fn run<'a>(
     admin: &'a AdminClient,
     connection: &'a ConnectionArguments,
     arguments: ImportArguments,
+    secrets: fn() -> Result<Secrets>,
 ) -> LocalBoxFuture<'a, Result<()>> {
-    Box::pin(execute(admin, connection, arguments))
+    Box::pin(execute(admin, connection, arguments, secrets))
 }
 
-/// Imports all that MinIO's directories hold, with users and lifecycle rules. What cannot be imported is printed, and is
-/// among the failures of the result. After a kill, the same call goes on.
+/// Imports all that MinIO's directories hold, with users and lifecycle rules. What cannot be imported is told to the
+/// observer, and counted. Fails if this cluster is full or does not answer. After that or a kill, the same call goes on.
 ///
 /// `to`: this cluster's S3 address, with the key of `admin`.
 #[inline(never)]
@@ -146,17 +149,22 @@ pub fn from_directories<'a>(
     admin: &'a AdminClient,
     to: &'a Store,
     data: Data,
-    progress: Progress,
+    observer: Arc<dyn Observer>,
 ) -> LocalBoxFuture<'a, Result<Counts>> {
     Box::pin(async move {
         let directory = Directory { data };
         let arguments = ImportArguments { with_lifecycle: true, with_users: true, jobs: JOBS, ..Default::default() };
-        let (from, report) = (Source::Directory(&directory), Report::telling(progress));
+        let (from, report) = (Source::Directory(&directory), Report::telling(observer));
         Import { from, admin, to, ceph: None, own_ca: None, arguments, report }.all().await
     })
 }
 
-async fn execute(admin: &AdminClient, connection: &ConnectionArguments, arguments: ImportArguments) -> Result<()> {
+async fn execute(
+    admin: &AdminClient,
+    connection: &ConnectionArguments,
+    arguments: ImportArguments,
+    secrets: fn() -> Result<Secrets>,
+) -> Result<()> {
     let own_ca = authority(connection.ca.clone(), &connection.data_dir);
     let to = Store::new(&arguments.to, &arguments.to_region, admin.credentials.clone(), own_ca.as_deref())?;
     let (store, directory);
@@ -175,7 +183,7 @@ async fn execute(admin: &AdminClient, connection: &ConnectionArguments, argument
             for pattern in &arguments.directories {
                 paths.extend(ellipses::expand(pattern)?.into_iter().map(PathBuf::from));
             }
-            directory = Directory { data: Data::open(&paths, Secrets::from_environment()?)? };
+            directory = Directory { data: Data::open(&paths, secrets()?)? };
             Source::Directory(&directory)
         }
     };
@@ -197,7 +205,10 @@ impl Import<'_> {
             }
         }
         for name in self.bucket_names().await? {
-            self.report.settle(&name, self.bucket(&name).await)?;
+            if self.report.needs_bucket(&name) {
+                self.report.settle(&name, self.bucket(&name).await)?;
+                self.report.ended_bucket(&name)?;
+            }
         }
         if self.arguments.with_users {
             let outcome = match &self.ceph {

@@ -1,13 +1,16 @@
 //! What an import has done and what it has left, for the terminal or as JSON.
 
+use std::sync::Arc;
+
 use anyhow::{Result, ensure};
 use parking_lot::Mutex;
 use serde::Serialize;
 
 use onggi_base::text::counted;
+use onggi_client::https::Refused;
 use onggi_client::output;
 use onggi_client::progress::Line;
-use onggi_client::store::is_passing;
+use onggi_client::store::{is_passing, status_of};
 
 /// After so many failures in a row that trying again did not help, a store counts as away.
 const UNREACHED_MAX: u32 = 20;
@@ -20,6 +23,8 @@ pub struct Counts {
     pub copied: u64,
     pub copied_bytes: u64,
     pub unchanged: u64,
+    #[serde(skip)]
+    pub unchanged_bytes: u64,
     pub deleted: u64,
     pub only_here: u64,
     pub access_keys: u64,
@@ -32,30 +37,45 @@ pub struct Counts {
     unreached: u32,
 }
 
-/// Is called after each version.
-pub type Progress = Box<dyn Fn(&Counts) + Send + Sync>;
+/// Follows an import in place of the terminal, and keeps what a later run can skip.
+pub trait Observer: Send + Sync {
+    /// Is called after each version.
+    fn counted(&self, counts: &Counts);
+    /// The line may hold any character.
+    fn told(&self, line: &str, is_failure: bool);
+    /// Is asked for each bucket, in the order of their names.
+    fn needs_bucket(&self, name: &str) -> bool;
+    fn ended_bucket(&self, name: &str, counts: &Counts) -> Result<()>;
+}
 
 #[derive(Default)]
 pub struct Report {
     counts: Mutex<Counts>,
     line: Mutex<Line>,
-    /// Instead of the line.
-    progress: Option<Progress>,
+    observer: Option<Arc<dyn Observer>>,
 }
 
 impl Report {
-    pub fn telling(progress: Progress) -> Self {
-        Self { progress: Some(progress), ..Self::default() }
+    pub fn telling(observer: Arc<dyn Observer>) -> Self {
+        Self { observer: Some(observer), ..Self::default() }
     }
 
     pub fn count(&self, change: impl FnOnce(&mut Counts)) {
         let (mut counts, mut line) = (self.counts.lock(), self.line.lock());
         change(&mut counts);
-        if let Some(progress) = &self.progress {
-            progress(&counts);
+        if let Some(observer) = &self.observer {
+            observer.counted(&counts);
         } else if line.is_in_place() {
             line.show(counts.summary());
         }
+    }
+
+    pub fn needs_bucket(&self, name: &str) -> bool {
+        self.observer.as_ref().is_none_or(|observer| observer.needs_bucket(name))
+    }
+
+    pub fn ended_bucket(&self, name: &str) -> Result<()> {
+        self.observer.as_ref().map_or(Ok(()), |observer| observer.ended_bucket(name, &self.counts.lock()))
     }
 
     pub fn failed(&self) -> u64 {
@@ -63,7 +83,7 @@ impl Report {
     }
 
     pub fn note(&self, what: &str, note: &str) {
-        tell(&mut self.counts.lock().notes, what, note);
+        self.tell(&mut self.counts.lock().notes, format!("{what}: {note}"), false);
     }
 
     /// Takes note of a failure, so that the rest goes on. Fails if that is of no use.
@@ -72,13 +92,26 @@ impl Report {
         ensure!(counts.unreached < UNREACHED_MAX, "a store does not answer; the same command goes on from here");
         match outcome {
             Ok(()) => counts.unreached = 0,
+            // An observed import is not repeated once it has ended, so it must not leave out what a later run could copy.
+            Err(error) if self.observer.is_some() && is_of_the_moment(&error) => return Err(error),
             Err(error) => {
                 counts.failed += 1;
                 counts.unreached += u32::from(is_passing(&error));
-                tell(&mut counts.failures, what, &format!("{error:#}"));
+                self.tell(&mut counts.failures, format!("{what}: {error:#}"), true);
             }
         }
         Ok(())
+    }
+
+    /// Keys and messages come from another store, and must not steer the terminal.
+    fn tell(&self, list: &mut Vec<String>, line: String, is_failure: bool) {
+        match &self.observer {
+            Some(observer) => observer.told(&line, is_failure),
+            None => eprintln!("{line}"),
+        }
+        if list.len() < LISTED_MAX {
+            list.push(line);
+        }
     }
 
     pub fn end(self) -> Counts {
@@ -112,11 +145,8 @@ impl Counts {
     }
 }
 
-/// Keys and messages come from another store, and must not steer the terminal.
-fn tell(list: &mut Vec<String>, what: &str, text: &str) {
-    let line = format!("{what}: {text}");
-    eprintln!("{line}");
-    if list.len() < LISTED_MAX {
-        list.push(line);
-    }
+/// Returns whether this cluster is full or does not answer. A 500 that comes at each attempt is about its object.
+fn is_of_the_moment(error: &anyhow::Error) -> bool {
+    let status = status_of(error).or_else(|| error.downcast_ref::<Refused>().map(|refused| refused.status.as_u16()));
+    status == Some(507) || (status != Some(500) && is_passing(error))
 }

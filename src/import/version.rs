@@ -103,7 +103,10 @@ impl Version<'_> {
             self.follow_tags().await?;
         }
         self.follow_lock().await?;
-        self.import.report.count(|counts| counts.unchanged += 1);
+        self.import.report.count(|counts| {
+            counts.unchanged += 1;
+            counts.unchanged_bytes += self.entry.bytes;
+        });
         Ok(())
     }
 

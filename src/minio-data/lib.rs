@@ -69,6 +69,8 @@ pub struct Size {
     pub versions: u64,
     /// As clients read them: decompressed, and without parity.
     pub bytes: u64,
+    /// At `n`: those of them in versions of `64 * n` KiB up to 64 KiB more.
+    pub small_bytes: [u64; 8],
 }
 
 /// Returns `None` if no directory is a disk of MinIO's. Reads the metadata of every key, but no data.
@@ -84,6 +86,9 @@ pub fn survey(directories: &[PathBuf]) -> Result<Option<Size>> {
         for version in versions.filter(|version| !matches!(version.state, State::Leftover(_))) {
             size.versions += 1;
             size.bytes = size.bytes.saturating_add(version.bytes);
+            if let Some(small) = usize::try_from(version.bytes >> 16).ok().and_then(|at| size.small_bytes.get_mut(at)) {
+                *small += version.bytes;
+            }
         }
     }
     Ok(Some(size))

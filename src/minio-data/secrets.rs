@@ -38,27 +38,6 @@ impl Secrets {
         Ok(Self { root_user: root_user.to_owned(), root_password: root_password.to_owned(), kms_key })
     }
 
-    /// Reads MinIO's variables, each also from the file that its `_FILE` variant names.
-    pub fn from_environment() -> Result<Self> {
-        let set = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-        let read = |name: &&str| match set(&format!("{name}_FILE")) {
-            // A bare name is one of Docker's secrets. MinIO's image sets such names, whether the files exist or not.
-            Some(file) => match std::fs::read_to_string(&file)
-                .or_else(|_| std::fs::read_to_string(std::path::Path::new("/run/secrets").join(&file)))
-            {
-                Ok(text) => Some(Ok(text.trim().to_owned())),
-                Err(_) if !file.contains('/') => set(name).map(Ok),
-                Err(error) => Some(Err(anyhow!("{name}_FILE: cannot read {file}: {error}"))),
-            },
-            None => set(name).map(Ok),
-        };
-        let first = |names: &[&str]| names.iter().find_map(read).transpose();
-        let user = first(&["MINIO_ROOT_USER", "MINIO_ACCESS_KEY"])?;
-        let password = first(&["MINIO_ROOT_PASSWORD", "MINIO_SECRET_KEY"])?;
-        let [user, password] = [&user, &password].map(|text| text.as_deref().unwrap_or(DEFAULT_ROOT));
-        Self::new(user, password, first(&["MINIO_KMS_SECRET_KEY"])?.as_deref())
-    }
-
     pub fn root_user(&self) -> &str {
         &self.root_user
     }

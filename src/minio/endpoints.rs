@@ -4,10 +4,11 @@
 use std::path::Path;
 
 use anyhow::Result;
-use futures::future::BoxFuture;
-use http::{HeaderValue, Request, StatusCode};
+use futures::future::{BoxFuture, LocalBoxFuture};
+use http::header::AUTHORIZATION;
+use http::{HeaderMap, HeaderValue, Request, StatusCode};
 use onggi_admin::router::System;
-use onggi_gateway::extension::{Extension, Inside, Invitation, Lasting};
+use onggi_gateway::extension::{Extension, Inside, Invitation, Lasting, Private};
 use onggi_gateway::front::OperationName;
 use onggi_gateway::unread_body::RequestBody;
 use onggi_s3::S3Api;
@@ -46,6 +47,24 @@ impl Extension for Endpoints {
 
     fn prepare<'a>(&'a self, services: &'a Services, cluster_name: &'a str) -> BoxFuture<'a, Result<()>> {
         Box::pin(self.setup.apply(services, cluster_name))
+    }
+
+    fn import_progress(&self) -> Option<String> {
+        self.setup.takeover.as_ref()?.progress()
+    }
+
+    fn import<'a>(&'a self, node: Private<'a>) -> LocalBoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            match &self.setup.takeover {
+                Some(takeover) => takeover.run(&node, &self.setup.root).await,
+                None => Ok(()),
+            }
+        })
+    }
+
+    fn is_of_import(&self, headers: &HeaderMap) -> bool {
+        let signed_by_root = format!("AWS4-HMAC-SHA256 Credential={}/", self.setup.root.access_key);
+        headers.get(AUTHORIZATION).is_some_and(|value| value.as_bytes().starts_with(signed_by_root.as_bytes()))
     }
 
     fn warnings(&self) -> Vec<String> {

@@ -16,7 +16,9 @@ mod sealed;
 mod setup;
 mod start;
 mod survey;
+mod takeover;
 mod watch;
 
 pub use endpoints::Endpoints;
-pub use start::Start;
+pub use start::{Start, secrets};
+pub use takeover::removal::{RemoveArguments, remove_files};

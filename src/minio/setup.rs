@@ -14,6 +14,7 @@ use serde_json::json;
 use crate::admin::existing;
 use crate::hosts::Hosts;
 use crate::policy;
+use crate::takeover::Takeover;
 
 /// MinIO's default for both the user and the password.
 pub const DEFAULT_CREDENTIAL: &str = "minioadmin";
@@ -27,6 +28,7 @@ pub struct Setup {
     /// Other machines can connect without TLS.
     pub is_plain: bool,
     pub hosts: Option<Hosts>,
+    pub takeover: Option<Takeover>,
     /// Tokens of an identity provider may name policies.
     pub has_provider: bool,
 }
@@ -66,6 +68,10 @@ impl NewBucket {
         let name = BucketName::parse(name).context(name.to_owned())?;
         ensure!(!name.is_of_drive(), "{name}: the name is reserved for a drive");
         Ok(Self { name, public })
+    }
+
+    pub fn name(&self) -> String {
+        self.name.to_string()
     }
 
     /// A bucket that exists stays as it is, because somebody may have made it private since.
@@ -132,6 +138,13 @@ impl Setup {
             );
         }
         self.hosts.iter().try_for_each(Hosts::note_start)?;
+        if let Some(takeover) = &self.takeover {
+            // MinIO's buckets come first, because one that is declared here would lack its lock, or be public.
+            if takeover.progress().is_some() {
+                return Ok(());
+            }
+            takeover.copy_record();
+        }
         if self.has_provider {
             store_built_in_policies(services).await.context("store the built-in policies")?;
         }
@@ -191,6 +204,7 @@ impl Setup {
                 "S3 and the web page accept plain HTTP, which others can read: give --certs-dir a certificate",
             ),
         ];
-        warnings.into_iter().filter(|(holds, _)| *holds).map(|(_, warning)| warning.to_owned()).collect()
+        let warnings = warnings.into_iter().filter(|(holds, _)| *holds).map(|(_, warning)| warning.to_owned());
+        warnings.chain(self.takeover.iter().flat_map(Takeover::warnings)).collect()
     }
 }

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use clap::Parser;
 use onggi_base::config::{Config, Inputs};
+use onggi_minio_data::Secrets;
 use onggi_services::Secret;
 
 use crate::Endpoints;
@@ -20,9 +21,10 @@ use crate::hosts::Hosts;
 use crate::setup::{DEFAULT_CREDENTIAL, NewBucket, Setup};
 use crate::start::environment::Environment;
 use crate::start::volumes::{Several, Volumes};
+use crate::takeover::{self, Takeover};
 
 /// Onggi's files lie in this folder of each directory. No bucket can have its name.
-const OWN_FOLDER: &str = ".onggi";
+pub const OWN_FOLDER: &str = ".onggi";
 const S3_PORT: u16 = 9000;
 const CONSOLE_PORT: u16 = 9001;
 /// Hosts of a list reach each other at the S3 port plus this, so that the port is the same after each start.
@@ -152,8 +154,12 @@ impl Start {
         setup.has_provider = outside::openid(&mut environment, &mut settings, &mut ignored)?;
         outside::web_origin(&mut environment, &mut settings, &mut ignored);
         outside::audit(&mut environment, &mut settings, &mut ignored)?;
-        setup.buckets.extend(folders(&directories[0], &mut ignored));
         let master_key = environment.master_key(&mut setup)?;
+        setup.takeover = Takeover::find(&directories, setup.hosts.is_some(), environment.secrets()?)?;
+        setup.buckets.extend(match &setup.takeover {
+            Some(takeover) => takeover.without_minios(folders(&directories[0], &mut Vec::new())),
+            None => folders(&directories[0], &mut ignored),
+        });
         let with_key = data_dirs.iter().find(|data_dir| Path::new(data_dir).join("master-key").exists());
         if let Some(data_dir) = with_key.filter(|_| master_key.is_some()) {
             bail!(
@@ -165,6 +171,13 @@ impl Start {
         let endpoints = Endpoints::new(Setup { is_plain, ..setup });
         Ok(Self { inputs: settings.into_inputs(variables), endpoints, ignored, master_key })
     }
+}
+
+/// Reads what opens MinIO's files from the environment of this process, as a start does.
+pub fn secrets() -> Result<Secrets> {
+    let texts = |(name, value): (OsString, OsString)| name.into_string().ok().zip(value.into_string().ok());
+    let variables: Vec<(String, String)> = std::env::vars_os().filter_map(texts).collect();
+    Environment::new(&variables)?.only_secrets()
 }
 
 /// Go's programs also take `-address`.
@@ -200,15 +213,15 @@ fn among_hosts(
 }
 
 fn data_dir(directory: &Path) -> Result<String> {
-    ensure!(
-        !directory.join(".minio.sys").exists(),
-        "{} holds MinIO's data, which is not taken over in place. Start on an empty directory, and import the data \
-         (docs/from-minio.md)",
-        directory.display()
-    );
     // A store that was made with Onggi's own command line.
     let is_own = ["drive.json", "rocks/CURRENT"].iter().any(|file| directory.join(file).exists());
     let is_own = is_own && !directory.join(OWN_FOLDER).exists();
+    ensure!(
+        !is_own || !takeover::has_files(directory),
+        "{} holds MinIO's data beside a store of Onggi's own command line: start with --data-dir, and import the data \
+         (docs/from-minio.md)",
+        directory.display()
+    );
     Ok(if is_own { directory.to_owned() } else { directory.join(OWN_FOLDER) }.display().to_string())
 }
 

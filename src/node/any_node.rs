@@ -8,7 +8,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::response::IntoResponse;
 use http::header::RETRY_AFTER;
-use http::{Request, Response, StatusCode, Uri};
+use http::{Method, Request, Response, StatusCode, Uri};
 use onggi_admin::PATH_PREFIX;
 use onggi_base::observability::access;
 use onggi_base::observability::metrics::Metrics;
@@ -35,6 +35,12 @@ pub struct S3Port {
     pub roster: Roster,
     pub system: Arc<HostSystem>,
     pub metrics: Arc<Metrics>,
+    /// It serves only the extension's import.
+    pub is_private: bool,
+}
+
+fn is_of_import(system: &HostSystem, request: &Request<RequestBody>) -> bool {
+    system.extension().is_some_and(|extension| extension.is_of_import(request.headers()))
 }
 
 impl S3Port {
@@ -57,7 +63,15 @@ impl Api for S3Port {
         if let Some(reply) = self.health(&request) {
             return reply;
         }
-        let (may_serve, clock) = (self.system.start_is_over().await, self.system.clock());
+        // Nobody can read a private connection, so it satisfies a policy that demands TLS.
+        let connection = ConnectionInfo { tls: connection.tls || self.is_private, ..connection };
+        let may_serve = (self.is_private && is_of_import(&self.system, &request)) || self.system.start_is_over().await;
+        if !may_serve && self.system.is_importing() {
+            let message = format!("The node is starting: {}", self.system.waits_for().unwrap_or_default());
+            let error = S3Error::with_message(ErrorCode::ServiceUnavailable, message);
+            return refusal(error, &request, &info(id, connection).id);
+        }
+        let clock = self.system.clock();
         if clock.is_far_off() {
             let error = S3Error::with_message(ErrorCode::ServiceUnavailable, clock::warning(clock).unwrap_or_default());
             return refusal(error, &request, &info(id, connection).id);
@@ -104,6 +118,8 @@ pub struct WebPort {
     pub system: Arc<HostSystem>,
     /// Served without a node.
     pub pages: Pages,
+    /// It serves only the extension's import.
+    pub is_private: bool,
 }
 
 impl Api for WebPort {
@@ -111,11 +127,17 @@ impl Api for WebPort {
     type Body = Body;
 
     async fn handle(&self, request: Request<RequestBody>, id: RequestId, connection: ConnectionInfo) -> Response<Body> {
+        let connection = ConnectionInfo { tls: connection.tls || self.is_private, ..connection };
         if self.system.is_starting() || self.roster.serving().is_none() {
             if Pages::have(request.uri().path()) {
                 return self.pages.answer(request, id).await;
             }
-            let may_ask = request.uri().path().starts_with(PATH_PREFIX) && self.roster.serving().is_some();
+            let is_allowed = match self.is_private {
+                true => is_of_import(&self.system, &request),
+                false => !self.system.is_importing() || request.method() == Method::GET,
+            };
+            let may_ask =
+                is_allowed && request.uri().path().starts_with(PATH_PREFIX) && self.roster.serving().is_some();
             if !self.system.start_is_over().await && !may_ask {
                 return self.not_yet(id);
             }

@@ -262,6 +262,11 @@ impl Host {
         Ok(self.data_dirs()?.swap_remove(0))
     }
 
+    /// Returns whether a new directory is not in use yet.
+    pub fn is_adding_disks(&self) -> bool {
+        self.directories.new.iter().any(|data_dir| self.parts.roster.find(data_dir).is_none())
+    }
+
     /// Adds new directories to this host one after the other, each as soon as the cluster answers.
     pub async fn add_disks(self, stop: CancellationToken) {
         let known = usize::from(self.directories.members.is_empty());

@@ -20,6 +20,7 @@ mod healer;
 mod host;
 mod host_reports;
 mod identity;
+mod import;
 mod join;
 mod local_node;
 mod master_key;
@@ -96,6 +97,7 @@ pub struct Node {
     s3: Part,
     s3_socket: OwnedFd,
     web: Part,
+    shares: Arc<Shares>,
     welcome: Welcome,
     stop_grace: Duration,
 }
@@ -116,13 +118,14 @@ struct Started {
     host: Host,
     system: Arc<HostSystem>,
     s3: Part,
+    shares: Arc<Shares>,
     welcome: Welcome,
     stop_grace: Duration,
 }
 
 impl Started {
     fn with(self, early: EarlyListeners, s3_socket: OwnedFd) -> Node {
-        let Self { host, system, s3, welcome, stop_grace } = self;
+        let Self { host, system, s3, shares, welcome, stop_grace } = self;
         let EarlyListeners { mut web, peers } = early;
         let roster = host.roster().clone();
         web.spawn("clock", |stop| clock::watch(roster, stop));
@@ -145,7 +148,7 @@ impl Started {
             // A task that ends by itself stops the process.
             stop.cancelled().await;
         });
-        Node { host, system, peers, s3, s3_socket, web, welcome, stop_grace }
+        Node { host, system, peers, s3, s3_socket, web, shares, welcome, stop_grace }
     }
 }
 
@@ -156,8 +159,8 @@ struct Part {
 }
 
 impl Node {
-    /// Returns when requests are accepted. Health, metrics and status are served earlier, whatever the start waits for.
-    /// `replaced` are data directories whose disk is lost.
+    /// Returns when requests are accepted, or only `import` is left. Health, metrics and status are served earlier,
+    /// whatever the start waits for. `replaced` are data directories whose disk is lost.
     #[inline(never)]
     pub fn start(
         config: Config,
@@ -249,7 +252,7 @@ impl Node {
             }
         });
         let pages = Pages { system: system.clone(), metrics: metrics.clone() };
-        let web_port = WebPort { roster: roster.clone(), system: system.clone(), pages };
+        let web_port = WebPort { roster: roster.clone(), system: system.clone(), pages, is_private: false };
         let observers = Arc::new(Observers { metrics: metrics.clone(), recent: system.recent() });
         let admission = Admission::new(&config.gateway, web.connections_max(), shares.clone());
         let front = Front::new(web_port, &config.gateway, admission, observers, this_host.clone());
@@ -292,9 +295,9 @@ impl Node {
     ) -> Result<Started> {
         let (mut config, bound, system) = (parts.config.clone(), parts.bound, parts.system.clone());
         let (roster, metrics, this_host) = (parts.roster.clone(), parts.metrics.clone(), parts.this_host.clone());
-        let s3_port = S3Port { roster, system: system.clone(), metrics: metrics.clone() };
+        let s3_port = S3Port { roster, system: system.clone(), metrics: metrics.clone(), is_private: false };
         let observers = Arc::new(Observers { metrics, recent: system.recent() });
-        let admission = Admission::new(&config.gateway, s3.connections_max(), shares);
+        let admission = Admission::new(&config.gateway, s3.connections_max(), shares.clone());
         let front = Front::new(s3_port, &config.gateway, admission, observers, this_host);
         let (mut s3_part, mut idle_s3) = (Part::new(), Some((s3, front)));
         let mut listen = |part: &mut Part| {
@@ -325,7 +328,7 @@ impl Node {
         match Self::take_requests(&config, &host, arriving, &system).await {
             Ok(root_key) => {
                 let welcome = welcome(&config, &host.home()?, bound, root_key);
-                Ok(Started { host, system, s3: s3_part, welcome, stop_grace: config.gateway.stop_grace })
+                Ok(Started { host, system, s3: s3_part, shares, welcome, stop_grace: config.gateway.stop_grace })
             }
             Err(error) => {
                 s3_part.stop().await;
@@ -342,6 +345,7 @@ impl Node {
         system: &HostSystem,
     ) -> Result<RootKey> {
         host.take_places(arriving).await?;
+        let has_import = system.extension().is_some_and(|extension| extension.import_progress().is_some());
         let (first, root_key) = loop {
             let first = host.roster().serving().context("no disk is in use")?;
             let prepare = async {
@@ -350,7 +354,9 @@ impl Node {
                         .await?;
                 let name = first.services.identity.cluster_name().await.context("read the cluster's name")?;
                 system.set_cluster_name(name);
-                setup::apply(config, &first.admin).await?;
+                if !has_import {
+                    setup::apply(config, &first.admin).await?;
+                }
                 Ok(root_key)
             };
             let prepared = tokio::select! {
@@ -367,8 +373,14 @@ impl Node {
             takeover::wait_for_volumes(&first, || host.goes_on_alone()).await;
         }
         Mounts::read().remember(&host.data_dirs()?);
-        system.enter(Phase::Serving);
+        system.enter(if has_import { Phase::Importing } else { Phase::Serving });
         Ok(root_key)
+    }
+
+    /// Completes the start if the extension has data to import. Drop the result before `stop`.
+    #[inline(never)]
+    pub fn import(&self) -> LocalBoxFuture<'static, Result<()>> {
+        Box::pin(import::run(self.host.clone(), self.shares.clone()))
     }
 
     /// Writes to standard output that the process is ready.

@@ -39,6 +39,8 @@ pub enum Phase {
     Opening,
     /// Nodes that are open wait for their place in the cluster.
     TakingPlace,
+    /// Only the extension is served, which imports data.
+    Importing,
     /// Requests are accepted.
     Serving,
 }
@@ -115,11 +117,16 @@ impl HostSystem {
         *self.phase.lock() != Phase::Serving
     }
 
+    pub fn is_importing(&self) -> bool {
+        *self.phase.lock() == Phase::Importing
+    }
+
     /// Returns whether requests are accepted. Waits for the end of a start that does not depend on other nodes, so that
     /// early clients need not retry.
     pub async fn start_is_over(&self) -> bool {
         let begun = Instant::now();
-        while self.is_starting() && !self.waits_for_others() && begun.elapsed() < START_PATIENCE {
+        while self.is_starting() && !self.is_importing() && !self.waits_for_others() && begun.elapsed() < START_PATIENCE
+        {
             tokio::time::sleep(START_POLL).await;
         }
         !self.is_starting()
@@ -132,6 +139,10 @@ impl HostSystem {
             Phase::Serving => return None,
             Phase::Joining => "it joins the cluster".to_owned(),
             Phase::Opening => "it opens its disks".to_owned(),
+            Phase::Importing => self
+                .extension()
+                .and_then(|extension| extension.import_progress())
+                .unwrap_or_else(|| "it applies its setup".to_owned()),
             Phase::TakingPlace => {
                 let without_place = self.roster.in_use().into_iter().filter(|node| !node.has_place());
                 let sentence =

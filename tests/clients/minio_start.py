@@ -24,7 +24,8 @@ class MinioStart:
         self.endpoint = Endpoint(f"http://127.0.0.1:{self.port}", user, password)
         self.run = self.endpoint.runner(Path(tempfile.mkdtemp(dir=folder)))
 
-    def __enter__(self) -> Self:
+    def launch(self) -> Server:
+        """Does not wait until it serves."""
         program, log = self.folder / "minio", self.folder / "minio.log"
         if not program.exists():
             program.symlink_to(Path(os.environ["ONGGI_BIN"]).resolve())
@@ -38,6 +39,10 @@ class MinioStart:
                 )
 
         self.server = Server(self.endpoint, launch(), log, self.console, self.folder / "data" / ".onggi", launch)
+        return self.server
+
+    def __enter__(self) -> Self:
+        self.launch()
         try:
             self.server._wait_until_serving()
             self.mc("alias", "set", "s", self.endpoint.url, self.endpoint.access_key, self.endpoint.secret_key)

@@ -12,6 +12,7 @@ use onggi_admin::root_credentials::{ACCESS_KEY_VARIABLE, SECRET_KEY_VARIABLE};
 use onggi_base::text;
 use onggi_cluster::metadata::named_key::is_key_name;
 use onggi_cluster::metadata::notification::is_target_name;
+use onggi_minio_data::Secrets;
 use onggi_services::{KeyPair, Secret};
 use ring::hmac;
 
@@ -53,13 +54,22 @@ pub struct Environment {
     home: Option<String>,
     /// Root's key in Onggi's own variables.
     own_root: Option<(String, String)>,
+    /// What `root` has read from MinIO's variables. A file is read only once, because it may be a pipe.
+    minios_root: Option<(String, String)>,
+    kms_key: Option<String>,
 }
 
 impl Environment {
     pub fn new(all: &[(String, String)]) -> Result<Self> {
         let value = |wanted: &str| all.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.clone());
         let own_root = value(ACCESS_KEY_VARIABLE).zip(value(SECRET_KEY_VARIABLE));
-        let mut environment = Self { variables: all.iter().cloned().collect(), home: value("HOME"), own_root };
+        let mut environment = Self {
+            variables: all.iter().cloned().collect(),
+            home: value("HOME"),
+            own_root,
+            minios_root: None,
+            kms_key: None,
+        };
         if let Some(path) = environment.take("MINIO_CONFIG_ENV_FILE") {
             let text = read(Path::new(&path)).context("MINIO_CONFIG_ENV_FILE")?;
             environment.variables.extend(text.lines().filter_map(assignment));
@@ -146,6 +156,7 @@ impl Environment {
             has_public_metrics,
             is_plain: false,
             hosts: None,
+            takeover: None,
             has_provider: false,
         })
     }
@@ -154,13 +165,28 @@ impl Environment {
         let user = self.secret("MINIO_ROOT_USER")?.or(self.secret("MINIO_ACCESS_KEY")?);
         let password = self.secret("MINIO_ROOT_PASSWORD")?.or(self.secret("MINIO_SECRET_KEY")?);
         let (user, password) = match (user, password) {
-            (Some(user), Some(password)) => (user, password),
+            (Some(user), Some(password)) => self.minios_root.insert((user, password)).clone(),
             (None, None) => {
                 self.own_root.take().unwrap_or_else(|| (DEFAULT_CREDENTIAL.to_owned(), DEFAULT_CREDENTIAL.to_owned()))
             }
             _ => bail!("MINIO_ROOT_USER and MINIO_ROOT_PASSWORD belong together: set both"),
         };
         key_pair(user, password, ["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"]).map_err(anyhow::Error::msg)
+    }
+
+    /// Returns what opens MinIO's files, after `translate` and `master_key`.
+    pub fn secrets(&self) -> Result<Secrets> {
+        let given = self.minios_root.as_ref().map(|(user, password)| (user.as_str(), password.as_str()));
+        let (user, password) = given.unwrap_or((DEFAULT_CREDENTIAL, DEFAULT_CREDENTIAL));
+        Secrets::new(user, password, self.kms_key.as_deref())
+    }
+
+    /// The same for a command that starts no node.
+    pub fn only_secrets(mut self) -> Result<Secrets> {
+        self.own_root = None;
+        self.root()?;
+        self.kms_key = self.secret("MINIO_KMS_SECRET_KEY")?;
+        self.secrets()
     }
 
     fn given_parity(&mut self) -> Result<Option<usize>> {
@@ -218,7 +244,8 @@ impl Environment {
 
     /// As in MinIO, the disks are then useless without the variable.
     pub fn master_key(&mut self, setup: &mut Setup) -> Result<Option<Secret>> {
-        let Some(value) = self.secret("MINIO_KMS_SECRET_KEY")? else { return Ok(None) };
+        self.kms_key = self.secret("MINIO_KMS_SECRET_KEY")?;
+        let Some(value) = &self.kms_key else { return Ok(None) };
         let parsed = value.split_once(':').and_then(|(name, key)| Some((name, STANDARD.decode(key).ok()?)));
         let parsed = parsed.filter(|(name, key)| is_key_name(name) && key.len() == 32);
         let (name, key) = parsed.context("MINIO_KMS_SECRET_KEY must be NAME:KEY, with 32 bytes in base64")?;

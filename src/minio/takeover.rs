@@ -1,0 +1,296 @@
+//! Takes over the directories that MinIO has written, at the start (docs/internals/minio-data.md).
+//! Owns: whether a start imports, its progress and report, and the warnings that last.
+//! Invariant: data is imported only into a store that no client has used, so nothing that was deleted comes back.
+
+mod capacity;
+mod record;
+pub mod removal;
+
+use std::fs::{File, OpenOptions};
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use http::Method;
+use onggi_base::text::counted;
+use onggi_client::https::AdminClient;
+use onggi_client::output;
+use onggi_client::store::{Call, Store};
+use onggi_gateway::extension::Private;
+use onggi_import::{Counts, Observer};
+use onggi_minio_data::{Data, Secrets, Size};
+use onggi_services::KeyPair;
+use parking_lot::Mutex;
+
+use crate::setup::NewBucket;
+use crate::start::OWN_FOLDER;
+use crate::takeover::record::{Done, Record, Trace};
+
+/// The folder of MinIO's own files, and its name while they are being removed.
+const SYSTEM: &str = ".minio.sys";
+const SYSTEM_REMOVED: &str = ".minio.sys.removed";
+const REPORT_FILE: &str = "minio-takeover.log";
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// Of the report's lines, per start.
+const LOGGED_MAX: u64 = 1000;
+
+const RAN_MEANWHILE: &str = "MinIO has run on its directories since the takeover began. Stop MinIO, remove the folder \
+    .onggi from each directory, and start again; no client has written to these folders";
+const RAN_AFTERWARDS: &str = "MinIO has run on its directories after the takeover, and its changes are not served: copy \
+    them with `onggi admin import --from-directory`, which also brings back what was deleted here (docs/from-minio.md)";
+const AMONG_HOSTS: &str = "a list of hosts cannot take it over, because an object's shards are on several hosts. Give \
+    Onggi's hosts empty directories. Then copy the data with `onggi admin import URL` from MinIO, started on another \
+    port, or mount all its disks on one machine for `onggi admin import --from-directory` (docs/from-minio.md)";
+const INTO_USED_STORE: &str = "the store in .onggi has buckets, and did not take MinIO's data over. To take it over, move \
+    the folder .onggi out of each directory. To keep the store, move all other folders out, and copy them in with `onggi \
+    admin import --from-directory`";
+
+pub struct Takeover {
+    directories: Vec<PathBuf>,
+    /// `None` if an earlier start has completed it.
+    data: Option<Data>,
+    /// As it was at this start.
+    trace: Trace,
+    state: Arc<Mutex<State>>,
+}
+
+struct State {
+    /// `None` until the free space is checked.
+    record: Option<Record>,
+    done: Done,
+}
+
+/// The import of one start.
+struct Run {
+    directories: Vec<PathBuf>,
+    state: Arc<Mutex<State>>,
+    /// What earlier starts have done.
+    before: Done,
+    report: Mutex<Report>,
+}
+
+struct Report {
+    file: File,
+    lines: u64,
+    /// Why a line is missing.
+    failure: Option<String>,
+    progress_logged: Instant,
+}
+
+pub fn has_files(directory: &Path) -> bool {
+    [SYSTEM, SYSTEM_REMOVED].iter().any(|folder| directory.join(folder).exists())
+}
+
+impl Takeover {
+    /// Returns `None` if MinIO never had these directories. Changes nothing.
+    pub fn find(directories: &[PathBuf], is_among_hosts: bool, secrets: Secrets) -> Result<Option<Self>> {
+        let (record, trace) = (Record::read(directories), Trace::of(directories));
+        let is_complete = record.as_ref().is_some_and(|record| record.is_complete);
+        let data = match directories.iter().find(|directory| has_files(directory)) {
+            _ if is_complete => None,
+            None => {
+                ensure!(
+                    record.is_none(),
+                    "MinIO's files are gone, and only a part of its data was taken over: put them back, or remove the \
+                     folder {OWN_FOLDER} from each directory to begin with an empty store"
+                );
+                return Ok(None);
+            }
+            Some(directory) => {
+                let holds = format!("{} holds MinIO's data", directory.display());
+                ensure!(!is_among_hosts, "{holds}, and {AMONG_HOSTS}");
+                ensure!(record.as_ref().is_none_or(|record| !trace.is_after(&record.trace)), RAN_MEANWHILE);
+                Some(Data::open(directories, secrets).with_context(|| format!("{holds}, which cannot be read"))?)
+            }
+        };
+        let done = record.as_ref().map(|record| record.done).unwrap_or_default();
+        let state = Arc::new(Mutex::new(State { record, done }));
+        Ok(Some(Self { directories: directories.to_vec(), data, trace, state }))
+    }
+
+    /// Returns those folders of the first directory that were made for Onggi, and not by MinIO.
+    pub fn without_minios(&self, mut folders: Vec<NewBucket>) -> Vec<NewBucket> {
+        let (state, first) = (self.state.lock(), &self.directories[0]);
+        let Some(record) = state.record.as_ref().filter(|record| record.is_complete) else { return Vec::new() };
+        folders.retain(|folder| {
+            let is_empty = std::fs::read_dir(first.join(folder.name())).is_ok_and(|mut files| files.next().is_none());
+            is_empty && !(record.buckets.contains(&folder.name()) && has_files(first))
+        });
+        folders
+    }
+
+    /// Returns `None` once it is complete.
+    pub fn progress(&self) -> Option<String> {
+        self.state.lock().progress()
+    }
+
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if let Some(record) = self.state.lock().record.as_ref().filter(|record| record.is_complete) {
+            if record.done.failed > 0 {
+                let (failed, report) = (counted(record.done.failed, "item", "items"), record.report.display());
+                warnings.push(format!("{failed} of MinIO's data could not be taken over: see {report}"));
+            }
+            warnings.extend(self.trace.is_after(&record.trace).then(|| RAN_AFTERWARDS.to_owned()));
+        }
+        // The removal of the files says that the operator knows.
+        warnings.retain(|_| self.directories.iter().any(|directory| has_files(directory)));
+        warnings
+    }
+
+    /// Gives the record to disks that are new, or were away.
+    pub fn copy_record(&self) {
+        let record = self.state.lock().record.clone();
+        if let Some(Err(error)) = record.map(|record| record.write(&self.directories)) {
+            tracing::warn!(error = format!("{error:#}"), "cannot copy the record of the takeover");
+        }
+    }
+
+    pub async fn run(&self, node: &Private<'_>, root: &KeyPair) -> Result<()> {
+        let Some(data) = &self.data else { return Ok(()) };
+        let region = if node.region.is_empty() { "us-east-1" } else { node.region };
+        let store = Store::new(&format!("http://{}", node.s3), region, root.clone(), None)?;
+        let admin = AdminClient::on_loopback(node.admin, root.clone())?;
+        let earlier = self.state.lock().record.clone();
+        let record = match earlier {
+            Some(record) => record,
+            None => self.begin(node, &store).await?,
+        };
+        let run = Arc::new(Run {
+            directories: self.directories.clone(),
+            state: self.state.clone(),
+            before: record.done,
+            report: Mutex::new(Report::open(&self.report_file())?),
+        });
+        self.state.lock().record = Some(record);
+        tracing::info!("the node is not ready: {}", self.progress().unwrap_or_default());
+        let counts = onggi_import::from_directories(&admin, &store, data.clone(), run.clone()).await;
+        let counts = counts.with_context(|| {
+            format!(
+                "the takeover of MinIO's data is interrupted, and the next start goes on ({})",
+                capacity::free_space(node)
+            )
+        })?;
+        ensure!(!Trace::of(&self.directories).is_after(&self.trace), RAN_MEANWHILE);
+        run.save(&counts, |record| {
+            record.is_complete = true;
+            record.buckets = data.buckets().iter().cloned().collect();
+        })?;
+        let Done { versions, bytes, failed } = run.before.with(&counts);
+        tracing::info!(
+            versions,
+            bytes,
+            failed,
+            "MinIO's data is taken over. Its files are unchanged; `onggi admin remove-minio-files` frees their space"
+        );
+        Ok(())
+    }
+
+    /// Returns the first record, which is on the disks before any object.
+    async fn begin(&self, node: &Private<'_>, store: &Store) -> Result<Record> {
+        let listed = store.document(Call::new(Method::GET, "/")).await.context("list the buckets")?;
+        ensure!(listed.children("Buckets").all(|buckets| buckets.child("Bucket").is_none()), INTO_USED_STORE);
+        tracing::info!("found MinIO's data, and counts it before the takeover");
+        let (began_ns, size) = (record::now_ns(), survey(self.directories.clone()).await?);
+        capacity::check(node, &size).await?;
+        let record = Record {
+            began_ns,
+            trace: self.trace.clone(),
+            versions: size.versions,
+            bytes: size.bytes,
+            report: self.report_file(),
+            ..Record::default()
+        };
+        record.write(&self.directories)?;
+        Ok(record)
+    }
+
+    fn report_file(&self) -> PathBuf {
+        record::own_folders(&self.directories).next().unwrap_or_default().join(REPORT_FILE)
+    }
+}
+
+/// Runs on a thread of its own, because the process would wait for a blocking task before it ends.
+async fn survey(directories: Vec<PathBuf>) -> Result<Size> {
+    let (sender, receiver) = tokio::sync::oneshot::channel();
+    let thread = std::thread::Builder::new().name("minio survey".to_owned());
+    thread.spawn(move || drop(sender.send(onggi_minio_data::survey(&directories))))?;
+    receiver.await??.context("MinIO's files are gone")
+}
+
+impl State {
+    fn progress(&self) -> Option<String> {
+        let Some(record) = &self.record else { return Some("it takes over MinIO's data, and counts it".to_owned()) };
+        let (versions, bytes) = (self.done.versions, output::bytes(self.done.bytes));
+        let (all_versions, all_bytes) = (record.versions, output::bytes(record.bytes));
+        (!record.is_complete).then(|| {
+            format!("it takes over MinIO's data: {versions} of {all_versions} versions, {bytes} of {all_bytes}")
+        })
+    }
+}
+
+impl Report {
+    fn open(path: &Path) -> Result<Self> {
+        let file = OpenOptions::new().create(true).append(true).mode(0o600).open(path);
+        let file = file.with_context(|| format!("open {}", path.display()))?;
+        Ok(Self { file, lines: 0, failure: None, progress_logged: Instant::now() })
+    }
+
+    fn sync(&self) -> Result<()> {
+        if let Some(failure) = &self.failure {
+            anyhow::bail!("{failure}");
+        }
+        Ok(self.file.sync_all()?)
+    }
+}
+
+impl Run {
+    /// The report is synced first, so that each failure which the record counts has its line.
+    fn save(&self, counts: &Counts, change: impl FnOnce(&mut Record)) -> Result<()> {
+        self.report.lock().sync().context("write the report of the takeover")?;
+        let mut record = self.state.lock().record.clone().context("the takeover has not begun")?;
+        record.done = self.before.with(counts);
+        change(&mut record);
+        record.write(&self.directories)?;
+        self.state.lock().record = Some(record);
+        Ok(())
+    }
+}
+
+impl Observer for Run {
+    fn counted(&self, counts: &Counts) {
+        let (mut report, mut state) = (self.report.lock(), self.state.lock());
+        state.done = self.before.with(counts);
+        if report.progress_logged.elapsed() >= LOG_INTERVAL {
+            report.progress_logged = Instant::now();
+            tracing::info!("the node is not ready: {}", state.progress().unwrap_or_default());
+        }
+    }
+
+    fn told(&self, line: &str, is_failure: bool) {
+        let line = format!("{}: {}", if is_failure { "not taken over" } else { "note" }, output::line(line));
+        let mut report = self.report.lock();
+        report.lines += 1;
+        if report.lines <= LOGGED_MAX {
+            tracing::warn!("{line}");
+        }
+        if let Err(error) = report.file.write_all(format!("{line}\n").as_bytes()) {
+            report.failure = Some(error.to_string());
+        }
+    }
+
+    /// A bucket that has ended is left alone, because its policy and lifecycle rules are in force.
+    fn needs_bucket(&self, name: &str) -> bool {
+        self.state.lock().record.as_ref().is_none_or(|record| name > record.last_bucket.as_str())
+    }
+
+    fn ended_bucket(&self, name: &str, counts: &Counts) -> Result<()> {
+        self.save(counts, |record| record.last_bucket = name.to_owned())
+    }
+}
+
+#[cfg(test)]
+mod takeover_test;

@@ -1,0 +1,111 @@
+//! The record of a takeover, which is a file on each disk, and the trace by which a later run of MinIO is noticed.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::PathBuf;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context, Result};
+use onggi_base::private_file;
+use onggi_import::Counts;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::start::OWN_FOLDER;
+use crate::takeover::SYSTEM;
+
+const FILE: &str = "minio-takeover.json";
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Record {
+    /// Nanoseconds since 1970, before the first object was read.
+    pub began_ns: u64,
+    pub trace: Trace,
+    /// Of all that MinIO has.
+    pub versions: u64,
+    pub bytes: u64,
+    /// The buckets up to this name have ended, with the result in `done`.
+    pub last_bucket: String,
+    pub done: Done,
+    pub report: PathBuf,
+    /// Clients may have been served.
+    pub is_complete: bool,
+    /// MinIO's. Empty until it is complete.
+    pub buckets: BTreeSet<String>,
+}
+
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub struct Done {
+    pub versions: u64,
+    pub bytes: u64,
+    pub failed: u64,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Trace {
+    deployments: BTreeSet<String>,
+    /// The last change of the folder for temporary files, which each start and each upload of MinIO's changes.
+    ran_ns: u64,
+}
+
+pub fn now_ns() -> u64 {
+    nanoseconds(SystemTime::now())
+}
+
+fn nanoseconds(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH).ok().and_then(|since| u64::try_from(since.as_nanos()).ok()).unwrap_or(0)
+}
+
+/// Returns those that are disks of the store.
+pub fn own_folders(directories: &[PathBuf]) -> impl Iterator<Item = PathBuf> {
+    directories.iter().map(|directory| directory.join(OWN_FOLDER)).filter(|folder| folder.join("drive.json").exists())
+}
+
+impl Record {
+    /// Returns the one that has come furthest, because a disk may have been away.
+    pub fn read(directories: &[PathBuf]) -> Option<Self> {
+        let read = |folder: PathBuf| serde_json::from_slice::<Self>(&fs::read(folder.join(FILE)).ok()?).ok();
+        own_folders(directories).filter_map(read).max_by_key(|record| (record.is_complete, record.last_bucket.clone()))
+    }
+
+    /// Writes to each disk. One is enough, because the others may have failed.
+    pub fn write(&self, directories: &[PathBuf]) -> Result<()> {
+        let text = serde_json::to_string(self)?;
+        let write = |folder: PathBuf| match fs::read_to_string(folder.join(FILE)) {
+            Ok(kept) if kept == text => Ok(()),
+            _ => private_file::replace(&folder.join(FILE), &text),
+        };
+        let written = own_folders(directories).map(write).reduce(|one, other| one.or(other));
+        written.context("no disk is in use")?.with_context(|| format!("write {FILE}"))
+    }
+}
+
+impl Done {
+    pub fn with(self, counts: &Counts) -> Self {
+        Self {
+            versions: self.versions + counts.copied + counts.unchanged,
+            bytes: self.bytes + counts.copied_bytes + counts.unchanged_bytes,
+            failed: self.failed + counts.failed,
+        }
+    }
+}
+
+impl Trace {
+    pub fn of(directories: &[PathBuf]) -> Self {
+        let systems = || directories.iter().map(|directory| directory.join(SYSTEM));
+        let deployment = |system: PathBuf| {
+            let format: Value = serde_json::from_slice(&fs::read(system.join("format.json")).ok()?).ok()?;
+            format["id"].as_str().map(str::to_owned)
+        };
+        let ran = |system: PathBuf| fs::metadata(system.join("tmp")).and_then(|folder| folder.modified()).ok();
+        Self {
+            deployments: systems().filter_map(deployment).collect(),
+            ran_ns: systems().filter_map(ran).max().map_or(0, nanoseconds),
+        }
+    }
+
+    /// Returns whether MinIO has run since, or these are disks of another MinIO.
+    pub fn is_after(&self, earlier: &Self) -> bool {
+        self.ran_ns > earlier.ran_ns || !self.deployments.is_subset(&earlier.deployments)
+    }
+}

@@ -1,0 +1,167 @@
+//! `onggi admin remove-minio-files`: frees the space of MinIO's files after a takeover.
+//! Invariant: only MinIO's files go, from a directory whose own record is complete. No link is followed, and after a
+//! kill the same command goes on.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use onggi_base::text::counted;
+use onggi_client::output;
+use onggi_minio_data::ellipses;
+use serde_json::Value;
+
+use crate::takeover::record::{Record, Trace};
+use crate::takeover::{SYSTEM, SYSTEM_REMOVED, has_files};
+
+const NAMED_MAX: usize = 20;
+
+#[derive(Debug, Args)]
+pub struct RemoveArguments {
+    /// The directories of `minio server`, like /data or /disk{1...4}
+    #[arg(value_name = "DIR", required = true)]
+    pub directories: Vec<String>,
+    /// Also if something could not be taken over, or MinIO has run since; that data is lost
+    #[arg(long)]
+    pub force: bool,
+}
+
+#[derive(Default)]
+struct Removal {
+    bytes: u64,
+    kept: u64,
+    /// The first of those.
+    named: Vec<String>,
+}
+
+pub fn remove_files(arguments: &RemoveArguments, json: bool) -> Result<()> {
+    output::done(json, &remove(arguments)?)
+}
+
+/// Returns a sentence for the operator.
+pub fn remove(arguments: &RemoveArguments) -> Result<String> {
+    let mut checked = Vec::new();
+    for pattern in &arguments.directories {
+        for directory in ellipses::expand(pattern)?.into_iter().map(PathBuf::from) {
+            let record = check(&directory, arguments.force).with_context(|| directory.display().to_string())?;
+            checked.extend(record.map(|record| (directory, record)));
+        }
+    }
+    // First on all disks, so that no MinIO serves what is half removed.
+    for (directory, _) in &checked {
+        retire(directory).with_context(|| format!("rename {}", directory.join(SYSTEM).display()))?;
+    }
+    let mut removal = Removal::default();
+    for (directory, record) in &checked {
+        removal.directory(directory, record).with_context(|| directory.display().to_string())?;
+    }
+    let mut sentence = format!("removed {} of MinIO's files", output::bytes(removal.bytes));
+    if removal.kept > 0 {
+        let kept = counted(removal.kept, "file that is", "files that are");
+        sentence += &format!("; kept {kept} not MinIO's or newer than the takeover: {}", removal.named.join(", "));
+    }
+    Ok(sentence)
+}
+
+/// Returns `None` if nothing is left to remove.
+fn check(directory: &Path, is_forced: bool) -> Result<Option<Record>> {
+    fs::read_dir(directory)?;
+    if !has_files(directory) {
+        return Ok(None);
+    }
+    let alone = [directory.to_owned()];
+    let record = Record::read(&alone).filter(|record| record.is_complete).context(
+        "it has no readable record of a complete takeover: start the server on it, wait until it is ready, and run this \
+         command as the server's user",
+    )?;
+    ensure!(
+        is_forced || record.done.failed == 0,
+        "{} could not be taken over, and would be lost: see {}, or pass --force",
+        counted(record.done.failed, "item", "items"),
+        record.report.display()
+    );
+    ensure!(
+        is_forced || !Trace::of(&alone).is_after(&record.trace),
+        "MinIO has run on it after the takeover, and its changes would be lost: import them, and pass --force"
+    );
+    Ok(Some(record))
+}
+
+fn retire(directory: &Path) -> io::Result<()> {
+    let (system, removed) = (directory.join(SYSTEM), directory.join(SYSTEM_REMOVED));
+    if system.exists() {
+        if removed.exists() {
+            fs::remove_dir_all(&removed)?;
+        }
+        fs::rename(system, removed)?;
+    }
+    File::open(directory)?.sync_all()
+}
+
+impl Removal {
+    fn directory(&mut self, directory: &Path, record: &Record) -> Result<()> {
+        let system = directory.join(SYSTEM_REMOVED);
+        let format = fs::read(system.join("format.json")).ok();
+        let format: Value = format.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
+        // Each plain file was an object, unless it came or changed later.
+        let is_plain = format["format"] == "fs";
+        let is_minios = |path: &Path, file: &Metadata| match is_plain {
+            true => {
+                i128::from(file.ctime()) * 1_000_000_000 + i128::from(file.ctime_nsec()) <= i128::from(record.began_ns)
+            }
+            false => is_metadata(path) || is_part(path),
+        };
+        for bucket in record.buckets.iter().filter(|name| !name.starts_with('.') && !name.contains('/')) {
+            self.tree(&directory.join(bucket), &is_minios).with_context(|| format!("bucket {bucket}"))?;
+        }
+        // Last, because it marks the directory as unfinished.
+        fs::remove_dir_all(&system).with_context(|| format!("remove {SYSTEM_REMOVED}"))
+    }
+
+    /// The longest path of the system limits the depth.
+    fn tree(&mut self, path: &Path, is_minios: &dyn Fn(&Path, &Metadata) -> bool) -> io::Result<()> {
+        let found = match fs::symlink_metadata(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+            found => found?,
+        };
+        if found.is_file() && is_minios(path, &found) {
+            self.bytes += found.len();
+            return fs::remove_file(path);
+        }
+        if !found.is_dir() {
+            self.kept += 1;
+            self.named.extend((self.named.len() < NAMED_MAX).then(|| path.display().to_string()));
+            return Ok(());
+        }
+        // It goes last, because it shows that the parts beside it are MinIO's.
+        let mut old_metadata = None;
+        for entry in fs::read_dir(path)? {
+            let inner = entry?.path();
+            match inner.ends_with("xl.json") {
+                true => old_metadata = Some(inner),
+                false => self.tree(&inner, is_minios)?,
+            }
+        }
+        old_metadata.map_or(Ok(()), |file| self.tree(&file, is_minios))?;
+        match fs::remove_dir(path) {
+            // The second is a mount point.
+            Err(error) if matches!(error.kind(), ErrorKind::DirectoryNotEmpty | ErrorKind::ResourceBusy) => Ok(()),
+            removed => removed,
+        }
+    }
+}
+
+fn is_metadata(file: &Path) -> bool {
+    ["xl.meta", "xl.meta.bkp", "xl.json"].iter().any(|name| file.ends_with(name))
+}
+
+fn is_part(file: &Path) -> bool {
+    let name = |path: &Path| path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
+    let has_number = name(file).strip_prefix("part.").is_some_and(|number| number.parse::<u32>().is_ok());
+    let folder = file.parent().map(name).unwrap_or_default();
+    let is_uuid = folder.len() == 36 && folder.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
+    has_number && (is_uuid || folder == "legacy" || file.with_file_name("xl.json").exists())
+}

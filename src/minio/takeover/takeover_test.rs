@@ -1,0 +1,144 @@
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use onggi_cluster::placement::Safety;
+use onggi_minio_data::{Secrets, Size};
+use tempfile::TempDir;
+
+use crate::setup::NewBucket;
+use crate::takeover::record::{Done, Record, Trace};
+use crate::takeover::removal::{RemoveArguments, remove};
+use crate::takeover::{SYSTEM, SYSTEM_REMOVED, Takeover, capacity};
+
+const ERASURE: &str = r#"{"format":"xl-single","id":"one","xl":{"this":"a","sets":[["a"]]}}"#;
+const PLAIN: &str = r#"{"format":"fs","id":"one"}"#;
+const PART: &str = "jars/k/bcca9406-36db-4708-b88d-835715fe5434/part.1";
+
+struct Disk(TempDir);
+
+impl Disk {
+    fn new(format: &str, files: &[&str]) -> Self {
+        let disk = Self(tempfile::tempdir().unwrap());
+        disk.write(".minio.sys/format.json", format);
+        files.iter().chain(&[".onggi/drive.json"]).for_each(|file| disk.write(file, "x"));
+        disk
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::create_dir_all(self.path(name).parent().unwrap()).unwrap();
+        fs::write(self.path(name), text).unwrap();
+    }
+
+    fn keep(&self, record: Record) {
+        let all = [self.path("")];
+        Record { trace: Trace::of(&all), ..record }.write(&all).unwrap();
+    }
+
+    fn find(&self, is_among_hosts: bool) -> Result<Takeover, String> {
+        let found = Takeover::find(&[self.path("")], is_among_hosts, Secrets::default());
+        found.map(Option::unwrap).map_err(|error| format!("{error:#}"))
+    }
+
+    fn remove(&self, force: bool) -> String {
+        let arguments = RemoveArguments { directories: vec![self.path("").display().to_string()], force };
+        remove(&arguments).unwrap_or_else(|error| format!("{error:#}"))
+    }
+
+    fn run_minio(&self) {
+        fs::create_dir(self.path(".minio.sys/tmp")).unwrap();
+    }
+}
+
+fn complete() -> Record {
+    Record { is_complete: true, buckets: ["jars".to_owned(), "empty".to_owned()].into(), ..Record::default() }
+}
+
+fn names_in(folder: &Path) -> Vec<String> {
+    let names = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    let mut names: Vec<String> = names.collect();
+    names.sort();
+    names
+}
+
+#[test]
+fn a_list_of_hosts_is_told_how_to_import() {
+    let disk = Disk::new(ERASURE, &[]);
+    assert!(disk.find(true).err().unwrap().contains("onggi admin import URL"));
+    disk.keep(complete());
+    assert_eq!(disk.find(true).unwrap().progress(), None);
+}
+
+#[test]
+fn half_a_takeover_is_neither_served_nor_mixed_with_a_later_run() {
+    let disk = Disk::new(ERASURE, &[]);
+    disk.keep(Record::default());
+    assert!(disk.find(false).unwrap().progress().is_some());
+    disk.run_minio();
+    assert!(disk.find(false).err().unwrap().contains("since the takeover began"));
+    fs::remove_dir_all(disk.path(SYSTEM)).unwrap();
+    assert!(disk.find(false).err().unwrap().contains("only a part"));
+}
+
+#[test]
+fn only_folders_that_minio_did_not_make_become_buckets() {
+    let disk = Disk::new(ERASURE, &[PART]);
+    ["empty", "new"].iter().for_each(|name| fs::create_dir(disk.path(name)).unwrap());
+    let buckets = || -> Vec<String> {
+        let folders = ["jars", "empty", "new"].map(|name| NewBucket::parse(name).unwrap());
+        disk.find(false).unwrap().without_minios(folders.into()).iter().map(NewBucket::name).collect()
+    };
+    assert!(buckets().is_empty());
+    disk.keep(complete());
+    assert_eq!(buckets(), ["new"]);
+}
+
+#[test]
+fn nothing_is_removed_that_was_not_taken_over_unless_forced() {
+    let disk = Disk::new(ERASURE, &["jars/k/xl.meta", PART]);
+    disk.keep(Record::default());
+    assert!(disk.remove(true).contains("no readable record"));
+    disk.keep(Record { done: Done { failed: 2, ..Done::default() }, ..complete() });
+    assert!(disk.remove(false).contains("2 items could not be taken over"));
+    disk.keep(complete());
+    disk.run_minio();
+    assert!(disk.remove(false).contains("MinIO has run"));
+    let takeover = disk.find(false).unwrap();
+    assert_eq!((takeover.warnings().len(), names_in(disk.0.path()).len()), (1, 3));
+    assert_eq!(disk.remove(true), "removed 2 B of MinIO's files");
+    assert_eq!(names_in(disk.0.path()), [".onggi"]);
+    assert!(takeover.warnings().is_empty());
+}
+
+#[test]
+fn a_removal_goes_on_after_a_kill_and_keeps_the_files_of_others() {
+    let disk = Disk::new(ERASURE, &[PART, "jars/old/xl.json", "jars/old/part.1", "jars/part.2", "other/xl.meta"]);
+    std::os::unix::fs::symlink(disk.path("other"), disk.path("jars/link")).unwrap();
+    disk.keep(complete());
+    fs::rename(disk.path(SYSTEM), disk.path(SYSTEM_REMOVED)).unwrap();
+    assert!(disk.remove(false).contains("kept 2 files"));
+    assert_eq!(names_in(disk.0.path()), [".onggi", "jars", "other"]);
+    assert_eq!(names_in(&disk.path("jars")), ["link", "part.2"]);
+    assert!(disk.path("other/xl.meta").exists());
+}
+
+#[test]
+fn a_plain_file_is_removed_only_if_it_is_older_than_the_takeover() {
+    for (began_ns, stays) in [(0, true), (u64::MAX, false)] {
+        let disk = Disk::new(PLAIN, &["jars/a/b"]);
+        disk.keep(Record { began_ns, ..complete() });
+        disk.remove(false);
+        assert_eq!(disk.path("jars").exists(), stays);
+    }
+}
+
+#[test]
+fn small_versions_need_the_space_of_their_copies() {
+    let mut safety = Safety { failures_to_tolerate: 2, ..Safety::default() };
+    (safety.layout.data, safety.layout.width) = (2, 4);
+    let size = Size { bytes: 1110, small_bytes: [4, 6, 100, 0, 0, 0, 0, 0], ..Size::default() };
+    assert_eq!(capacity::needed_bytes(&size, &safety, 4), 2 * 1100 + 3 * 10);
+}

@@ -1,0 +1,63 @@
+//! The last step of a start whose extension has data to import.
+//! Owns: the listeners on loopback that serve only this import, and what waits for its end: the setup, and readiness.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use onggi_base::admission::{Admission, Shares};
+use onggi_base::memory::MemoryPlan;
+use onggi_gateway::access_log::Observers;
+use onggi_gateway::extension::Private;
+use onggi_gateway::front::{Api, Front};
+use onggi_gateway::listener::Listener;
+use onggi_gateway::web::Pages;
+use tokio::time::{Instant, sleep};
+
+use crate::any_node::{S3Port, WebPort};
+use crate::host::{Host, HostParts};
+use crate::system::Phase;
+use crate::{Part, first_start, setup};
+
+/// After this time, the import begins without a disk that cannot be added.
+const DISKS_WAIT_MAX: Duration = Duration::from_secs(120);
+const DISKS_POLL: Duration = Duration::from_millis(100);
+
+pub async fn run(host: Host, shares: Arc<Shares>) -> Result<()> {
+    let HostParts { config, system, metrics, roster, .. } = host.parts();
+    let Some(extension) = system.extension().filter(|_| system.is_importing()) else { return Ok(()) };
+    // Otherwise the first disk would get the data alone.
+    let begun = Instant::now();
+    while host.is_adding_disks() && begun.elapsed() < DISKS_WAIT_MAX {
+        sleep(DISKS_POLL).await;
+    }
+
+    let mut listeners = Part::new();
+    let s3 = S3Port { roster: roster.clone(), system: system.clone(), metrics: metrics.clone(), is_private: true };
+    let s3 = listen(s3, host.parts(), &shares, &mut listeners).await?;
+    let pages = Pages { system: system.clone(), metrics: metrics.clone() };
+    let admin = WebPort { roster: roster.clone(), system: system.clone(), pages, is_private: true };
+    let admin = listen(admin, host.parts(), &shares, &mut listeners).await?;
+    let safety = || roster.serving().map(|node| node.cluster.safety()).unwrap_or_default();
+    extension.import(Private { s3, admin, region: &config.s3.region, system: &**system, safety: &safety }).await?;
+    listeners.stop().await;
+
+    let node = roster.serving().context("no disk is in use")?;
+    first_start::prepare(&node.services, &config.cluster.name, &host.data_dirs()?, Some(extension)).await?;
+    setup::apply(config, &node.admin).await?;
+    system.enter(Phase::Serving);
+    Ok(())
+}
+
+async fn listen<A: Api>(port: A, parts: &HostParts, shares: &Arc<Shares>, tasks: &mut Part) -> Result<SocketAddr> {
+    let (gateway, plan) = (&parts.config.gateway, MemoryPlan::of_process(&parts.config));
+    let listener = Listener::bind("import", SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), gateway).await;
+    let listener = listener.context("listen on loopback")?.admitting(plan.s3_connections).with_memory(&plan);
+    let (address, admission) =
+        (listener.address()?, Admission::new(gateway, listener.connections_max(), shares.clone()));
+    let observers = Arc::new(Observers { metrics: parts.metrics.clone(), recent: parts.system.recent() });
+    let front = Front::new(port, gateway, admission, observers, parts.this_host.clone());
+    tasks.spawn("import listener", |stop| listener.run(front, stop));
+    Ok(address)
+}
