@@ -18,7 +18,7 @@ use http::Method;
 use onggi_base::text::counted;
 use onggi_client::https::AdminClient;
 use onggi_client::output;
-use onggi_client::store::{Call, Store};
+use onggi_client::store::{Call, Store, is_passing};
 use onggi_gateway::extension::Private;
 use onggi_import::{Counts, Observer};
 use onggi_minio_data::{Data, Secrets, Size};
@@ -34,7 +34,10 @@ const SYSTEM: &str = ".minio.sys";
 const SYSTEM_REMOVED: &str = ".minio.sys.removed";
 const REPORT_FILE: &str = "minio-takeover.log";
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
-/// Of the report's lines, per start.
+/// While the node is busy, as it is when new disks get their groups and volumes.
+const ATTEMPTS_MAX: u32 = 10;
+const ATTEMPT_PAUSE: Duration = Duration::from_secs(2);
+/// Of the report's lines, per attempt.
 const LOGGED_MAX: u64 = 1000;
 
 const RAN_MEANWHILE: &str = "MinIO has run on its directories since the takeover began. Stop MinIO, remove the folder \
@@ -63,11 +66,11 @@ struct State {
     done: Done,
 }
 
-/// The import of one start.
+/// One attempt to import the rest.
 struct Run {
     directories: Vec<PathBuf>,
     state: Arc<Mutex<State>>,
-    /// What earlier starts have done.
+    /// What earlier attempts have done.
     before: Done,
     report: Mutex<Report>,
 }
@@ -154,43 +157,54 @@ impl Takeover {
         let region = if node.region.is_empty() { "us-east-1" } else { node.region };
         let store = Store::new(&format!("http://{}", node.s3), region, root.clone(), None)?;
         let admin = AdminClient::on_loopback(node.admin, root.clone())?;
-        let earlier = self.state.lock().record.clone();
-        let record = match earlier {
-            Some(record) => record,
-            None => self.begin(node, &store).await?,
+        let is_new = self.state.lock().record.is_none();
+        if is_new {
+            self.begin(node, &store).await?;
+        }
+        let mut attempts = 1;
+        let Done { versions, bytes, failed } = loop {
+            match self.attempt(data, &admin, &store).await {
+                Err(error) if is_passing(&error) && attempts < ATTEMPTS_MAX => {
+                    tracing::warn!(error = format!("{error:#}"), "the takeover tries again");
+                    attempts += 1;
+                    tokio::time::sleep(ATTEMPT_PAUSE).await;
+                }
+                Err(error) => {
+                    let free = capacity::free_space(node);
+                    return Err(
+                        error.context(format!("the takeover is interrupted, and continues at the next start ({free})"))
+                    );
+                }
+                Ok(done) => break done,
+            }
         };
-        let run = Arc::new(Run {
-            directories: self.directories.clone(),
-            state: self.state.clone(),
-            before: record.done,
-            report: Mutex::new(Report::open(&self.report_file())?),
-        });
-        self.state.lock().record = Some(record);
+        tracing::info!(
+            versions,
+            bytes,
+            failed,
+            "MinIO's data is taken over, but not what `mc admin config` has set. Its files are unchanged; `onggi admin \
+             remove-minio-files` frees their space"
+        );
+        Ok(())
+    }
+
+    /// Imports the buckets that have not ended, and the users.
+    async fn attempt(&self, data: &Data, admin: &AdminClient, store: &Store) -> Result<Done> {
+        let before = self.state.lock().record.as_ref().map(|record| record.done).unwrap_or_default();
+        let report = Mutex::new(Report::open(&self.report_file())?);
+        let run = Arc::new(Run { directories: self.directories.clone(), state: self.state.clone(), before, report });
         tracing::info!("the node is not ready: {}", self.progress().unwrap_or_default());
-        let counts = onggi_import::from_directories(&admin, &store, data.clone(), run.clone()).await;
-        let counts = counts.with_context(|| {
-            format!(
-                "the takeover of MinIO's data is interrupted, and the next start goes on ({})",
-                capacity::free_space(node)
-            )
-        })?;
+        let counts = onggi_import::from_directories(admin, store, data.clone(), run.clone()).await?;
         ensure!(!Trace::of(&self.directories).is_after(&self.trace), RAN_MEANWHILE);
         run.save(&counts, |record| {
             record.is_complete = true;
             record.buckets = data.buckets().iter().cloned().collect();
         })?;
-        let Done { versions, bytes, failed } = run.before.with(&counts);
-        tracing::info!(
-            versions,
-            bytes,
-            failed,
-            "MinIO's data is taken over. Its files are unchanged; `onggi admin remove-minio-files` frees their space"
-        );
-        Ok(())
+        Ok(before.with(&counts))
     }
 
-    /// Returns the first record, which is on the disks before any object.
-    async fn begin(&self, node: &Private<'_>, store: &Store) -> Result<Record> {
+    /// Writes the first record, which is on the disks before any object.
+    async fn begin(&self, node: &Private<'_>, store: &Store) -> Result<()> {
         let listed = store.document(Call::new(Method::GET, "/")).await.context("list the buckets")?;
         ensure!(listed.children("Buckets").all(|buckets| buckets.child("Bucket").is_none()), INTO_USED_STORE);
         tracing::info!("found MinIO's data, and counts it before the takeover");
@@ -205,7 +219,8 @@ impl Takeover {
             ..Record::default()
         };
         record.write(&self.directories)?;
-        Ok(record)
+        self.state.lock().record = Some(record);
+        Ok(())
     }
 
     fn report_file(&self) -> PathBuf {
