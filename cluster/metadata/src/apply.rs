@@ -164,6 +164,7 @@ fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decisio
         SystemChange::AdmitDisk { beside, node } => membership::apply::admit_disk(draft, *beside, node),
         SystemChange::UpdateHost { host, update } => membership::apply::update_host(draft, *host, update),
         SystemChange::ReportLevel { node, newest } => membership::apply::report_level(draft, *node, *newest),
+        SystemChange::ReportDiskKind(record) => membership::disk_kind::report(draft, record),
         SystemChange::SetGroup { record, expected_step } => {
             membership::groups::set_group(draft, record, *expected_step)
         }

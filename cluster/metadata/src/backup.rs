@@ -137,6 +137,7 @@ pub fn kept(key: &SystemKey) -> Kept {
         | SystemKey::Levels
         | SystemKey::Volume(_)
         | SystemKey::Tolerance
+        | SystemKey::DiskKind(_)
         | SystemKey::IamIndex(_)
         | SystemKey::IamTerm { .. }
         | SystemKey::Restore => Kept::Never,

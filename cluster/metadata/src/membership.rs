@@ -1,6 +1,7 @@
 //! Nodes, their format levels, the tokens and the authority that admit them, and the nodes that hold each group.
 
 pub(crate) mod apply;
+pub mod disk_kind;
 pub mod groups;
 pub mod partition_map;
 pub mod query;

@@ -10,6 +10,7 @@ use crate::backup::RestoreCluster;
 use crate::field::Field;
 use crate::id::{BucketId, GroupId, HostId, NodeId, OwnerKey, RequestId, TokenId, UserId, VolumeId};
 use crate::master_keys::MasterKeysRecord;
+use crate::membership::disk_kind::DiskKindRecord;
 use crate::membership::partition_map::PartitionMap;
 use crate::membership::{AuthorityRecord, GroupRecord, NewNode, NodeUpdate, RangeRecord};
 use crate::named_key::KeyChange;
@@ -77,6 +78,9 @@ pub enum SystemChange {
     /// newer one.
     #[tag(27)]
     ReportLevel { node: NodeId, newest: Level },
+    /// Needs format level 3.
+    #[tag(29)]
+    ReportDiskKind(DiskKindRecord),
     /// Refused unless the current record has `expected_step` (0: there is none). The new record gets the next step.
     #[tag(18)]
     SetGroup { record: GroupRecord, expected_step: u64 },

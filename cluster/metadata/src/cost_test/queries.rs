@@ -85,6 +85,7 @@ fn of_cluster(bed: &mut Bed) {
         membership::query::join_token(view, TokenId(id(1)));
         membership::query::authority(view);
         membership::query::levels(view);
+        membership::disk_kind::disk_kinds(view);
         membership::query::groups(view);
         membership::query::group(view, GROUP);
         membership::query::splits(view);

@@ -8,6 +8,7 @@ use crate::backup::RestoreCluster;
 use crate::command::Split;
 use crate::id::{GroupId, HostId, NodeId, OwnerKey, TokenId, VolumeId};
 use crate::master_keys::MasterKeysRecord;
+use crate::membership::disk_kind::{DiskKind, DiskKindRecord};
 use crate::membership::partition_map::PartitionMap;
 use crate::membership::{GroupRecord, NodeUpdate, RangeRecord};
 use crate::notification::NotificationTargetRecord;
@@ -171,6 +172,8 @@ fn nodes(bed: &mut Bed) {
     bed.flat(SystemChange::UpdateNode { node: NodeId(1), update: NodeUpdate::default() });
     bed.flat(SystemChange::UpdateHost { host: HostId::begun_by(NodeId(1)), update: NodeUpdate::default() });
     bed.flat(SystemChange::ReportLevel { node: NodeId(1), newest: Level::NEWEST });
+    let kind = DiskKindRecord { node: NodeId(1), kind: DiskKind::Ssd, free_bytes_needed: None };
+    bed.flat(SystemChange::ReportDiskKind(kind));
 }
 
 fn volumes(bed: &mut Bed) {

@@ -146,6 +146,7 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         ),
         (SystemSpace.volume(VolumeId(300)), Key::System(SystemKey::Volume(VolumeId(300)))),
         (SystemSpace.tolerance(), Key::System(SystemKey::Tolerance)),
+        (SystemSpace.disk_kind(NodeId(2)), Key::System(SystemKey::DiskKind(NodeId(2)))),
         (SystemSpace.master_keys(), Key::System(SystemKey::MasterKeys)),
         (SystemSpace.key_maker("k"), Key::System(SystemKey::KeyMaker { access_key: text("k") })),
         (SystemSpace.user_rate(UserId(2)), Key::System(SystemKey::UserRate(UserId(2)))),

@@ -311,6 +311,8 @@ keys! {
         0x1E volume = Volume(VolumeId), volumes();
         /// `ToleranceRecord`
         0x30 tolerance = Tolerance;
+        /// `DiskKindRecord`
+        0x35 disk_kind = DiskKind(NodeId), disk_kinds();
         /// `MasterKeysRecord`
         0x32 master_keys = MasterKeys;
         /// `KeyMakerRecord`

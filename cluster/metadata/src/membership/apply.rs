@@ -11,6 +11,7 @@ use onggi_storage_engine::format::Level;
 use crate::apply::{Decision, Draft};
 use crate::id::{DiskId, GroupId, HostId, NodeId, TokenId};
 use crate::key::SystemSpace;
+use crate::membership::disk_kind::{DiskKind, disk_kinds};
 use crate::membership::{
     AuthorityRecord, HOSTS_MIN, JoinTokenRecord, LevelsRecord, NewNode, NodeAddresses, NodeRecord, NodeState,
     NodeUpdate, query,
@@ -122,15 +123,21 @@ fn check_leaving(draft: &Draft<'_>, leaving: &[NodeRecord], state: NodeState) ->
         let takes_replicas = |node: &NodeRecord| node.state == NodeState::Active && node.weight > 0;
         let others: Vec<&NodeRecord> =
             nodes.iter().filter(|other| takes_replicas(other) && !leaves(&other.node)).collect();
-        let places = places(&nodes.iter().collect::<Vec<_>>(), &others);
+        let all: Vec<&NodeRecord> = nodes.iter().collect();
+        let kinds = disk_kinds(draft.view())?;
+        let takes_volumes =
+            |other: &&NodeRecord| !kinds.iter().any(|of| of.node == other.node && of.kind == DiskKind::Metadata);
+        let for_volumes: Vec<&NodeRecord> = others.iter().copied().filter(takes_volumes).collect();
         // The system group adapts its number of voters to the number of hosts.
         let of_owners = groups.iter().filter(|group| group.group != GroupId::SYSTEM);
         let copies = of_owners.map(|group| group.voters.len().max(group.target.len())).max().unwrap_or(0);
         // The groups of a machine with two disks can go back to one voter, and those with four or five to three.
         let copies = if copies <= 2 { 1 } else { 3 };
-        let copies = copies.max(volume::domains_needed(&volume::volumes(draft.view())?));
-        if places < copies {
-            return Err(Refusal::TooFewNodes { needed: u32::try_from(copies).unwrap_or(u32::MAX) }.into());
+        let of_volumes = volume::domains_needed(&volume::volumes(draft.view())?);
+        for (left, needed) in [(&others, of_volumes.max(copies)), (&for_volumes, of_volumes.max(1))] {
+            if places(&all, left) < needed {
+                return Err(Refusal::TooFewNodes { needed: u32::try_from(needed).unwrap_or(u32::MAX) }.into());
+            }
         }
     }
     if state != NodeState::Removed {
