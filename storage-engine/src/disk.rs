@@ -1,6 +1,7 @@
 //! A disk: one data directory, with its identity, the lock that reserves it for one process, and its health.
 
 mod health;
+mod kind;
 
 use std::fmt;
 use std::io::IoSlice;
@@ -12,6 +13,7 @@ use crate::error::{Context, Error, ErrorKind, Result};
 
 pub use health::Poison;
 pub use health::{Health, HealthStatus, Reserve, WriteFor};
+pub use kind::rotates;
 
 pub struct Disk {
     identity: Identity,

@@ -11,6 +11,7 @@ mod fs;
 pub mod simulated_disk;
 #[cfg(any(test, feature = "simulation"))]
 pub mod simulation;
+pub(crate) mod system_files;
 mod task;
 
 use std::sync::Arc;
