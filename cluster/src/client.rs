@@ -5,6 +5,7 @@
 
 mod admission;
 pub mod bucket_steps;
+pub mod disk_roles;
 pub(crate) mod placement;
 mod proposer;
 mod reader;

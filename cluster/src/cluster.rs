@@ -14,6 +14,7 @@ use onggi_storage_engine::StorageEngine;
 use onggi_storage_engine::format::Level;
 
 use crate::client::MetadataClient;
+use crate::client::disk_roles::Tier;
 use crate::client::placement::{Placement, PlacementView};
 use crate::clock::ClusterClock;
 use crate::cluster::start::background::Tasks;
@@ -238,6 +239,11 @@ impl Cluster {
         Safety::of(&self.placement(), options, |node| self.inner.data.conditions().of(node), |node| spaces.of(node))
     }
 
+    /// Returns whether groups prefer this node's disk.
+    pub fn is_fast(&self) -> bool {
+        self.placement().role(self.inner.node).tier == Tier::Fast
+    }
+
     /// Returns what this node's data directory lies on, if that is known.
     pub fn device(&self) -> Option<Device> {
         self.inner.data.conditions().device()
@@ -267,7 +273,9 @@ impl Cluster {
         });
         let (reports, gone) = tokio::join!(join_all(asked), self.gone_nodes());
         let reports = reports.into_iter().flatten().collect();
-        let nodes = placement.nodes.values().map(|record| NodeView::of(record, !gone.contains(&record.node))).collect();
+        let nodes = placement.nodes.values();
+        let nodes =
+            nodes.map(|record| NodeView::in_placement(&placement, record, !gone.contains(&record.node))).collect();
         let groups = placement.groups.values().map(GroupView::of).collect();
         let planned = targets(nodes, groups, &placement).await?;
         Ok(Progress::of(&placement, &planned, &reports))

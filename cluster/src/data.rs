@@ -93,6 +93,12 @@ impl DataOptions {
     fn data_shards_max(&self, chunk_bytes: usize) -> u64 {
         (chunk_bytes as u64 / self.shard_bytes_min).min(self.code.data_shards_max().into())
     }
+
+    /// Returns whether a body, whose first chunk has this size, is so small that seeks are all that its read costs. Beside
+    /// fast disks it is replicated, because each shard on a hard disk is another seek.
+    fn is_worth_one_seek(&self, chunk_bytes: usize) -> bool {
+        (chunk_bytes as u64) < (4 * self.shard_bytes_min).min(self.chunk_bytes.into())
+    }
 }
 
 /// Number of concurrent bodies up to which chunks have the full size.
@@ -294,6 +300,13 @@ mod tests {
         let held: u64 = (0..64).map(|writers| 3 * u64::from(chunk_bytes(writers))).sum();
         assert_eq!(held >> 20, 144);
         assert_eq!(options(300 << 10, 64 << 10).beside(100, 0).chunk_bytes, 64 << 10);
+    }
+
+    #[test]
+    fn only_a_whole_body_below_256_kib_is_worth_one_seek() {
+        let is_worth =
+            |chunk_kib: u32, first_kib: usize| options(0, chunk_kib << 10).is_worth_one_seek(first_kib << 10);
+        assert_eq!([is_worth(4096, 128), is_worth(4096, 256), is_worth(128, 128)], [true, false, false]);
     }
 
     #[test]

@@ -7,6 +7,7 @@ mod announce;
 mod founder;
 mod join_service;
 mod key_change;
+mod kind_report;
 mod level_report;
 pub(crate) mod token;
 
@@ -34,6 +35,7 @@ pub use join_service::Invitation;
 pub use join_service::JoinService;
 pub use join_service::{JoinRequest, JoinResponse};
 pub use key_change::KeyState;
+pub(crate) use kind_report::KindReport;
 pub(crate) use level_report::LevelReport;
 pub use token::JoinToken;
 pub use token::RegionInvitation;

@@ -305,6 +305,9 @@ pub struct Safety {
 pub struct LocalDisk {
     pub node: u64,
     pub data_dir: String,
+    /// `hdd`, `ssd`, `metadata` or `unknown`. Empty from an earlier release.
+    #[serde(default)]
+    pub kind: String,
     /// Why the disk is out of service.
     pub failure: Option<String>,
     pub drive: DiskState,

@@ -110,7 +110,8 @@ impl Config {
 
     /// Returns the directories of all disks, as they were given.
     pub fn data_dirs(&self) -> Vec<PathBuf> {
-        std::iter::once(&self.node.data_dir).chain(&self.storage.more_data_dirs).cloned().collect()
+        let more = self.storage.more_data_dirs.iter().chain(&self.storage.metadata_dirs);
+        std::iter::once(&self.node.data_dir).chain(more).cloned().collect()
     }
 
     /// Returns the keys of all sections, in the order of the reference page.

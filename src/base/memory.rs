@@ -115,7 +115,7 @@ impl MemoryPlan {
         let block_cache_bytes = cache(config.storage.block_cache_bytes, storage.block_cache_bytes);
         let write_buffer_bytes = cache(config.storage.write_buffer_bytes, storage.write_buffer_bytes);
         let thumbnail_cache_bytes = cache(config.drive.thumbnail_cache_bytes, drive.thumbnail_cache_bytes);
-        let disks = 1 + config.storage.more_data_dirs.len() as u64;
+        let disks = config.data_dirs().len() as u64;
         let log_tail_bytes = LOG_TAIL_BYTES.min(limit_bytes / 32 / disks);
         let taken = [FIXED_BYTES, block_cache_bytes, write_buffer_bytes, thumbnail_cache_bytes, disks * log_tail_bytes];
         let budget = taken.into_iter().fold(limit_bytes, u64::saturating_sub).clamp(BUDGET_BYTES_MIN, budget_max);

@@ -30,6 +30,9 @@ pub struct ServerArguments {
     /// Directory for all data of the node; repeat the option to use several disks [default: ./onggi-data]
     #[arg(long, value_name = "DIR")]
     data_dir: Vec<String>,
+    /// Directory on a fast disk that takes only metadata and small objects; may be repeated
+    #[arg(long, value_name = "DIR")]
+    metadata_dir: Vec<String>,
     /// Replace the lost disk in this directory with a new, empty one. Data that had no other copy is gone.
     #[arg(long, value_name = "DIR")]
     replace_drive: Vec<PathBuf>,
@@ -205,6 +208,7 @@ impl ServerArguments {
         let mut data_dirs = self.data_dir.into_iter();
         let named = [
             ("--data-dir", data_dirs.next()),
+            ("--metadata-dir", Some(self.metadata_dir.join(",")).filter(|list| !list.is_empty())),
             ("--s3-listen", self.s3_listen),
             ("--tls", self.tls.then(|| "true".to_string())),
             ("--region", self.region),

@@ -74,6 +74,7 @@ fn disks(disks: &[LocalDisk]) -> String {
                 (None, false) => "full".into(),
                 (None, true) => "ok".into(),
             },
+            disk.kind.clone(),
             output::bytes(disk.drive.free_bytes),
             output::bytes(disk.chunks.live_bytes),
             format!("{}, {} led", disk.groups, disk.groups_led),
@@ -82,7 +83,7 @@ fn disks(disks: &[LocalDisk]) -> String {
         ]
     };
     let rows: Vec<_> = disks.iter().map(row).collect();
-    output::table(&["NODE", "DISK", "FREE", "IN USE", "GROUPS", "DAMAGED", "DIRECTORY"], &rows)
+    output::table(&["NODE", "DISK", "KIND", "FREE", "IN USE", "GROUPS", "DAMAGED", "DIRECTORY"], &rows)
 }
 
 fn free(status: &Status) -> String {

@@ -1,11 +1,15 @@
-//! Finds the disk and the file system of a data directory, so that the status counts what fails together once.
+//! Finds the disk and the file system of a data directory, so that the status counts what fails together once,
+//! and the kind of that disk.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
+use onggi_base::config::Config;
 use onggi_cluster::Device;
+use onggi_cluster::metadata::membership::disk_kind::DiskKind;
+use onggi_storage_engine::disk::rotates;
 use rustix::fs::{major, minor};
 
 /// Logical volumes on encryption on a partition are three layers.
@@ -33,6 +37,23 @@ pub fn device_of(directory: &Path) -> Option<Device> {
     let block = block.map_or(mount.number.to_owned(), |number| format!("{}:{}", major(number), minor(number)));
     let disk = whole_disk(&Path::new("/sys/dev/block").join(block));
     Some(Device { disk: number_for(disk), file_system: number_for(mount.number) })
+}
+
+/// Blocks.
+pub fn kind_of(config: &Config, directory: &Path) -> DiskKind {
+    if is_metadata_dir(config, directory) {
+        return DiskKind::Metadata;
+    }
+    match config.storage.detect_devices.then(|| rotates(directory)).flatten() {
+        Some(true) => DiskKind::Hdd,
+        Some(false) => DiskKind::Ssd,
+        None => DiskKind::Unknown,
+    }
+}
+
+pub fn is_metadata_dir(config: &Config, directory: &Path) -> bool {
+    let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    config.storage.metadata_dirs.iter().any(|given| absolute(given) == absolute(directory))
 }
 
 /// Returns a warning for each disk that has several of these data directories.

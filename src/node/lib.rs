@@ -183,7 +183,7 @@ impl Node {
         };
         match attempt().await {
             // With several disks, the others start, and `healer` does this.
-            Err(error) if config.storage.more_data_dirs.is_empty() => {
+            Err(error) if config.data_dirs().len() == 1 => {
                 let data_dir = &config.node.data_dir;
                 let memory = SharedMemory::new(&config, &MemoryPlan::of_process(&config));
                 database::replace_at_start(options::engine(&config, data_dir, &memory), error).await?;

@@ -16,6 +16,7 @@ use onggi_base::memory::MemoryPlan;
 use onggi_cluster::id::{HostId, NodeId};
 use onggi_cluster::membership::NodeIdentity;
 use onggi_cluster::metadata::membership::NodeState;
+use onggi_cluster::metadata::membership::disk_kind::DiskKind;
 use onggi_cluster::metadata::secret_box::SecretBox;
 use onggi_cluster::notification::NotificationSender;
 use onggi_cluster::peer::{LocalNodes, Mesh, Peers};
@@ -53,6 +54,7 @@ const WAITS_SAID_INTERVAL: Duration = Duration::from_secs(60);
 pub struct LocalNode {
     pub identity: NodeIdentity,
     pub data_dir: PathBuf,
+    pub kind: DiskKind,
     pub cluster: Cluster,
     pub peers: Peers,
     pub services: Services,
@@ -202,6 +204,8 @@ impl LocalNode {
         let mut options = options::cluster(&parts.config, &identity, parts.this_host.clone(), data_key);
         options.background_bodies_max = plan.for_peers(options.background_bodies_max);
         options.device = parts.config.storage.detect_devices.then(|| devices::device_of(&data_dir)).flatten();
+        let kind = devices::kind_of(&parts.config, &data_dir);
+        options.disk_kind = kind;
         let member = match Cluster::open_member(options, engine, network, membership).await {
             Ok(member) => member,
             Err(error) => {
@@ -257,6 +261,7 @@ impl LocalNode {
         let node = Arc::new(Self {
             identity,
             data_dir,
+            kind,
             cluster,
             peers: calls,
             services,

@@ -18,6 +18,7 @@ use onggi_services::Secret;
 use onggi_storage_engine::StorageEngine;
 use onggi_storage_engine::format::Record;
 
+use crate::devices;
 use crate::identity::PeerFiles;
 use crate::identity::{self, EstablishedIdentity, OpenDisk};
 use crate::join::{self, Invited, RetryPolicy};
@@ -92,7 +93,9 @@ pub async fn add_disk(
         let admitted = membership.admit_disk(beside.node, JoinRequest::from_bytes(&request)?).await?;
         Ok(admitted.to_bytes())
     };
-    let describe = |disk| describe(config, bound, disk);
+    // A metadata disk gets its weight with the report of its kind, so that it never counts as a disk for volumes.
+    let weight = if devices::is_metadata_dir(config, data_dir) { 0 } else { config.cluster.weight.get() };
+    let describe = |disk| NewNode { weight, ..describe(config, bound, disk) };
     let joined = join::join(data_dir, &invited, describe, call).await?;
     tracing::info!(node = joined.node.0, disk = %data_dir.display(), "a disk was added");
     Ok(joined.node)

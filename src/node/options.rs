@@ -65,7 +65,7 @@ const WRITE_BUFFER_BYTES_MIN: usize = 8 << 20;
 
 impl SharedMemory {
     pub fn new(config: &Config, plan: &MemoryPlan) -> Self {
-        let disks = 1 + config.storage.more_data_dirs.len();
+        let disks = config.data_dirs().len();
         let block_cache = BlockCache::new(memory(plan.block_cache_bytes));
         let whole = memory(plan.write_buffer_bytes);
         let write_buffer_bytes = (whole / disks).max(WRITE_BUFFER_BYTES_MIN.min(whole));

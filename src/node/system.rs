@@ -274,6 +274,8 @@ impl System for HostSystem {
                 .chain(unused_code(&cluster_safety))
                 .chain(unmet_tolerance(&cluster_safety))
                 .chain(idle_host(&cluster_safety))
+                .chain(few_fast_disks(&cluster_safety))
+                .chain(nodes.iter().filter_map(|node| full_fast_disk(node)))
                 .chain(nodes.iter().filter_map(|node| crowded_out(node)))
                 .chain(devices::warnings(nodes.iter().map(|node| (node.data_dir.as_path(), node.cluster.device()))))
                 .collect(),
@@ -418,6 +420,24 @@ fn idle_host(safety: &onggi_cluster::placement::Safety) -> Option<String> {
     safety.has_idle_host.then(|| format!("of two machines, one stores nothing and protects nothing: {advice}"))
 }
 
+fn few_fast_disks(safety: &onggi_cluster::placement::Safety) -> Option<String> {
+    let more = match safety.fast_disks_missing {
+        0 => return None,
+        1 => "one more SSD".to_owned(),
+        missing => format!("{missing} more SSDs"),
+    };
+    Some(format!(
+        "small writes wait for a hard disk, because each needs a majority of the replicas: with {more} \
+         (`--metadata-dir`; in a cluster, on machines without one) they would wait for none"
+    ))
+}
+
+fn full_fast_disk(node: &LocalNode) -> Option<String> {
+    let needed_mib = node.cluster.placement().disk_kinds.get(&node.number())?.free_bytes_needed? >> 20;
+    let disk = node.data_dir.display();
+    Some(format!("the fast disk of {disk} has filled up: groups avoid it until {needed_mib} MiB are free for objects"))
+}
+
 /// The store's own data does not take a disk so far.
 fn crowded_out(node: &LocalNode) -> Option<String> {
     let health = node.cluster.engine().disk().health().status();
@@ -475,6 +495,7 @@ fn local_disk(node: &LocalNode) -> LocalDisk {
     LocalDisk {
         node: node.number().0,
         data_dir: node.data_dir.display().to_string(),
+        kind: node.kind.name().to_owned(),
         drive: DiskState {
             free_bytes: health.free_bytes,
             takes_objects: health.takes_objects && failure.is_none(),

@@ -2,6 +2,7 @@
 
 mod damage;
 pub mod disks;
+mod fast_disks;
 mod first_disk;
 mod lost;
 mod moved;

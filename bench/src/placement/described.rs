@@ -35,7 +35,15 @@ impl Described {
             let weight = if self.even_weights { 100 } else { [100, 50, 200][(id / self.zones % 3) as usize] };
             let zone = format!("zone-{}", id % self.zones);
             let (node, host) = (NodeId(id), HostId(id));
-            self.nodes.push(NodeView { node, host, zone, weight, state: NodeState::Active, up: true });
+            self.nodes.push(NodeView {
+                node,
+                host,
+                zone,
+                weight,
+                state: NodeState::Active,
+                up: true,
+                role: Default::default(),
+            });
         }
     }
 

@@ -9,9 +9,11 @@ use std::sync::Arc;
 use onggi_storage_engine::format::Record;
 use tokio::sync::watch;
 
+use crate::client::disk_roles::{DiskRole, Tier, roles};
 use crate::error::Result;
 use crate::id::{GroupId, NodeId, OwnerKey, VolumeId};
 use crate::metadata::key::SystemSpace;
+use crate::metadata::membership::disk_kind::{DiskKindRecord, disk_kinds};
 use crate::metadata::membership::partition_map::PartitionMap;
 use crate::metadata::membership::{self, GroupRecord, NodeRecord, SplitRecord};
 use crate::metadata::view::MetadataView;
@@ -28,6 +30,9 @@ pub struct Placement {
     pub volumes: BTreeMap<VolumeId, VolumeRecord>,
     /// How many disks or hosts the cluster is built to lose at once (docs/internals/safety.md).
     pub failures_to_tolerate: usize,
+    pub disk_kinds: BTreeMap<NodeId, DiskKindRecord>,
+    /// What follows from the kinds. Disks with the default role are left out.
+    pub roles: BTreeMap<NodeId, DiskRole>,
 }
 
 impl Placement {
@@ -45,7 +50,8 @@ impl Placement {
 
     fn empty(map: PartitionMap) -> Self {
         let (groups, nodes, splits) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        Self { map, groups, nodes, splits, volumes: BTreeMap::new(), failures_to_tolerate: 1 }
+        let (disk_kinds, roles) = (BTreeMap::new(), BTreeMap::new());
+        Self { map, groups, nodes, splits, volumes: BTreeMap::new(), failures_to_tolerate: 1, disk_kinds, roles }
     }
 
     /// Returns `None` if the cluster has no partition map yet.
@@ -53,11 +59,15 @@ impl Placement {
         let Some(map) = view.get(&SystemSpace.partition_map())? else { return Ok(None) };
         let map = PartitionMap::from_bytes(&map)?;
         let groups = membership::query::groups(view)?.into_iter().map(|record| (record.group, record)).collect();
-        let nodes = membership::query::nodes(view)?.into_iter().map(|record| (record.node, record)).collect();
+        let nodes: BTreeMap<NodeId, NodeRecord> =
+            membership::query::nodes(view)?.into_iter().map(|record| (record.node, record)).collect();
         let splits = membership::query::splits(view)?.into_iter().map(|record| (record.child, record)).collect();
         let volumes = volume::volumes(view)?.into_iter().map(|record| (record.volume, record)).collect();
         let failures_to_tolerate = volume::failures_to_tolerate(view)?;
-        let mut placement = Self { map, groups, nodes, splits, volumes, failures_to_tolerate };
+        let disk_kinds: BTreeMap<NodeId, DiskKindRecord> =
+            disk_kinds(view)?.into_iter().map(|record| (record.node, record)).collect();
+        let roles = roles(&nodes, &disk_kinds);
+        let mut placement = Self { map, groups, nodes, splits, volumes, failures_to_tolerate, disk_kinds, roles };
         placement.fill(NodeId::FOUNDER);
         Ok(Some(placement))
     }
@@ -78,6 +88,15 @@ impl Placement {
 
     pub fn group_of(&self, owner: OwnerKey) -> GroupId {
         self.map.group_of(owner)
+    }
+
+    pub fn role(&self, node: NodeId) -> DiskRole {
+        self.roles.get(&node).copied().unwrap_or_default()
+    }
+
+    /// Returns the nodes that groups prefer.
+    pub fn fast_nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.roles.iter().filter(|(_, role)| role.tier == Tier::Fast).map(|(node, _)| *node)
     }
 
     /// Returns the groups that are placed, and the new one of a split in progress.

@@ -11,6 +11,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::hosts::ThisHost;
 use crate::id::NodeId;
 use crate::jobs::trees::TreeRetention;
+use crate::metadata::membership::disk_kind::DiskKind;
 use crate::peer::{AddressBook, Alone, Handlers, Peers};
 use crate::placement::Tolerance;
 use crate::raft::RaftOptions;
@@ -51,6 +52,7 @@ pub struct ClusterOptions {
     pub tolerance: Tolerance,
     /// `None`: the data directory counts as a disk of its own.
     pub device: Option<Device>,
+    pub disk_kind: DiskKind,
     /// Proposals in progress on this node, for all groups together. Further ones are refused as `Overloaded`. Each
     /// holds its command, so 4,096 of 32 KiB take 128 MiB.
     pub proposals_in_flight_max: usize,
@@ -88,6 +90,7 @@ impl Default for ClusterOptions {
             code: Code::Auto,
             tolerance: Tolerance::Auto,
             device: None,
+            disk_kind: DiskKind::Unknown,
             proposals_in_flight_max: 4096,
             sweep_grace: Duration::from_secs(60 * 60),
             sweep_interval: Duration::from_secs(6 * 60 * 60),

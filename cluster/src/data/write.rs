@@ -223,7 +223,9 @@ impl BlobWriter {
     /// volume. `first`: size of the first chunk.
     fn begin(&mut self, first: usize) -> Result<&mut Way> {
         if self.way.is_none() {
-            let (blob, set) = self.destination.place(self.blob.id(), self.options.data_shards_max(first))?;
+            let is_copied = self.options.is_worth_one_seek(first) && self.destination.replicas.borrow().has_fast();
+            let shards_max = if is_copied { 0 } else { self.options.data_shards_max(first) };
+            let (blob, set) = self.destination.place(self.blob.id(), shards_max)?;
             let blob = match (self.restored_bytes, set.holder) {
                 (None, _) => blob,
                 (Some(_), Holder::Volume(volume)) => self.blob.id().moved_to(volume),
@@ -375,7 +377,10 @@ impl Destination {
         let map = self.replicas.borrow().clone();
         let group = map.set_of_owner(blob.owner()).ok()?;
         let (look, random) = (|node| self.look(node), || self.random.next_u64());
-        let set = match group.voters.iter().any(|node| self.conditions.has_large_database(*node)) {
+        let has_enough = |node: &NodeId| {
+            self.conditions.has_large_database(*node) && !volume_choice::keeps_small_bodies(&map, *node, &look)
+        };
+        let set = match group.voters.iter().any(has_enough) {
             true => volume_choice::choose(&map, 0, &look, random).ok()??,
             false => volume_choice::choose_for_small(&map, &group, &look, random)?,
         };

@@ -14,6 +14,8 @@ mod topology;
 
 use std::collections::BTreeMap;
 
+use crate::client::disk_roles::DiskRole;
+use crate::client::placement::Placement;
 use crate::id::{GroupId, HostId, NodeId};
 use crate::metadata::membership::{self, GroupRecord, NodeRecord};
 use crate::placement::planner::layout::Layout;
@@ -43,6 +45,7 @@ pub struct NodeView {
     pub state: NodeState,
     /// `false` if the node has been away for so long that its replicas have to be created elsewhere.
     pub up: bool,
+    pub role: DiskRole,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -188,7 +191,13 @@ impl NodeView {
             membership::NodeState::Draining => NodeState::Draining,
             membership::NodeState::Removed => NodeState::Removed,
         };
-        Self { node: record.node, host: record.host, zone: record.zone.clone(), weight: record.weight, state, up }
+        let (zone, role) = (record.zone.clone(), DiskRole::default());
+        Self { node: record.node, host: record.host, zone, weight: record.weight, state, up, role }
+    }
+
+    /// Like `of`, with the role of the disk.
+    pub fn in_placement(placement: &Placement, record: &NodeRecord, up: bool) -> Self {
+        Self { role: placement.role(record.node), ..Self::of(record, up) }
     }
 
     /// Whether groups and volumes may be placed on the node.

@@ -122,6 +122,8 @@ mod tests {
             nodes: BTreeMap::new(),
             splits: BTreeMap::new(),
             volumes: BTreeMap::new(),
+            disk_kinds: BTreeMap::new(),
+            roles: BTreeMap::new(),
         }
     }
 

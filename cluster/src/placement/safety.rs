@@ -7,7 +7,7 @@ use std::fmt;
 
 use crate::client::placement::Placement;
 use crate::data::{Code, Condition, DiskSpace, Incoming, ReplicaSet};
-use crate::id::{HostId, NodeId};
+use crate::id::{GroupId, HostId, NodeId};
 use crate::metadata::membership::groups::majority;
 use crate::metadata::membership::{GroupRecord, HOSTS_MIN, NodeState};
 use crate::metadata::volume::{VolumeRecord, domains_missing};
@@ -25,6 +25,8 @@ pub struct Safety {
     pub is_tolerance_unmet: bool,
     /// There are two hosts, of which one stores nothing.
     pub has_idle_host: bool,
+    /// With so many more fast disks, a majority of each user group would be on them. 0 if there is none at all.
+    pub fast_disks_missing: u64,
     /// Volumes that are being copied to other disks, and about how many bytes are left.
     pub volumes_moving: u64,
     pub bytes_moving: u64,
@@ -91,6 +93,7 @@ impl Safety {
             failures_to_tolerate: if members().count() > 1 { placement.failures_to_tolerate as u64 } else { 0 },
             is_tolerance_unmet: options.tolerance == Tolerance::Two && placement.failures_to_tolerate < 2,
             has_idle_host: members().map(|record| record.host).collect::<BTreeSet<_>>().len() == HOSTS_MIN - 1,
+            fast_disks_missing: fast_disks_missing(placement, is_up),
             volumes_moving: placement.volumes.values().filter(|volume| !volume.is_settled()).count() as u64,
             bytes_moving: to_fetch.iter().sum(),
             seconds_left: to_fetch
@@ -107,6 +110,19 @@ impl Safety {
             },
         }
     }
+}
+
+fn fast_disks_missing(placement: &Placement, is_up: impl Fn(NodeId) -> bool) -> u64 {
+    if placement.roles.is_empty() {
+        return 0;
+    }
+    let members = placement.nodes.values().filter(|record| record.state != NodeState::Removed);
+    let by_host = members.map(|record| record.host).collect::<BTreeSet<HostId>>().len() >= HOSTS_MIN;
+    let fast = placement.fast_nodes().filter(|node| is_up(*node)).filter_map(|node| placement.nodes.get(&node));
+    let domains: BTreeSet<u64> = fast.map(|record| if by_host { record.host.0 } else { record.node.0 }).collect();
+    let of_owners = placement.groups.values().filter(|record| record.group != GroupId::SYSTEM);
+    let voters = of_owners.map(|record| record.target.len()).max().unwrap_or(1);
+    majority(voters).saturating_sub(domains.len()) as u64
 }
 
 /// Something that fails as a whole.

@@ -37,12 +37,20 @@ impl Tolerance {
         };
         if wants_two && domains >= least { 2 } else { 1 }
     }
+
+    /// Like `failures`, but a disk that is turned into a metadata disk does not lower the number on record.
+    pub fn failures_after(self, recorded: usize, code: Code, nodes: &[NodeView], home: HostId) -> usize {
+        let alike: Vec<NodeView> =
+            nodes.iter().map(|node| NodeView { role: Default::default(), ..node.clone() }).collect();
+        self.failures(code, nodes, home).max(self.failures(code, &alike, home).min(recorded))
+    }
 }
 
 /// Returns how many hosts, or disks of `home`, are meant to hold data. Those that are down count, because a loss must not
-/// lower what the cluster aims for.
+/// lower what the cluster aims for. Metadata disks do not count, because they take no volumes.
 pub fn failure_domains(nodes: &[NodeView], home: HostId) -> usize {
     let holding = nodes.iter().filter(|node| node.state == NodeState::Active && node.weight > 0);
+    let holding = holding.filter(|node| !node.role.is_metadata_only);
     match member_hosts(nodes) >= HOSTS_MIN {
         true => holding.map(|node| node.host).collect::<BTreeSet<_>>().len(),
         false => holding.filter(|node| node.host == home).count(),

@@ -8,6 +8,7 @@
 //! changes nothing.
 
 mod balance;
+mod fast_disks;
 mod recoding;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -87,6 +88,9 @@ struct Disks<'a> {
     by_host: bool,
     /// The domains that are meant to hold data, up or not.
     domains: usize,
+    /// The SSDs that get volumes only as a last resort, and the domains that are left without them.
+    spared: BTreeSet<NodeId>,
+    hard_domains: usize,
     /// How many replicas or shards each node has, or is getting.
     volume_counts: BTreeMap<NodeId, usize>,
 }
@@ -189,12 +193,16 @@ impl<'a> Disks<'a> {
         let by_host = member_hosts(&nodes) >= HOSTS_MIN;
         let is_usable =
             |disk: &&DiskView| disk.node.takes_replicas() && (by_host || disk.node.host == home) && counts(disk);
-        let usable: Vec<&DiskView> = disks.iter().filter(is_usable).collect();
+        let usable: Vec<&DiskView> =
+            disks.iter().filter(is_usable).filter(|disk| !disk.node.role.is_metadata_only).collect();
         let volume_counts = count_by_node(volumes.iter());
         let known = disks.iter().map(|disk| (disk.node.node, disk)).collect();
         let usable_domains =
             usable.iter().map(|disk| domain(&disk.node, by_host)).collect::<BTreeSet<FailureDomain>>().len();
-        Self { usable, usable_domains, known, by_host, domains: failure_domains(&nodes, home), volume_counts }
+        let (domains, spared) = (failure_domains(&nodes, home), fast_disks::spared(disks));
+        let is_spared_domain = |node: &&NodeView| !by_host && node.host == home && spared.contains(&node.node);
+        let hard_domains = domains - nodes.iter().filter(is_spared_domain).count();
+        Self { usable, usable_domains, known, by_host, domains, spared, hard_domains, volume_counts }
     }
 
     /// On a machine with too few working disks, new data has fewer copies until there is another disk.
@@ -220,7 +228,7 @@ impl<'a> Disks<'a> {
             }
             // Too few domains for the operator's code get what they would get without it.
             Code::Auto | Code::Shards(_) => {
-                let (_, (data, parity)) = SHARDS.into_iter().find(|(least, _)| self.domains >= *least)?;
+                let (_, (data, parity)) = SHARDS.into_iter().find(|(least, _)| self.hard_domains >= *least)?;
                 let parity = parity.max(aim.failures);
                 (parity + 1 >= full_copies(self.by_host, aim.failures)).then_some((data, parity))
             }
@@ -262,11 +270,15 @@ impl<'a> Disks<'a> {
             let node = target.remove(number);
             let crowd = self.crowd(&target, node);
             let is_usable = self.usable.iter().any(|disk| disk.node.node == node);
+            // A disk that became a metadata disk keeps a shard that would be less safe elsewhere.
+            let is_set_aside = |disk: &&DiskView| disk.node.role.is_metadata_only && disk.node.takes_replicas();
+            let works = is_usable || self.known.get(&node).is_some_and(is_set_aside);
             let is_better = |other: &NodeId| {
                 // Writers count each node once, so one with a shard gets another one only where it has to.
                 let is_free =
                     purpose == Purpose::Crowded || !volume.holders.contains(other) || volume.holders[number] == *other;
-                is_free && (!is_usable || self.crowd(&target, *other) < crowd)
+                let there = self.crowd(&target, *other);
+                is_free && (!works || there < crowd || !is_usable && there == crowd)
             };
             let other = if is_usable && crowd == (0, 0) { None } else { self.next(volume.volume, &target, purpose) };
             let other = other.filter(is_better);
@@ -339,9 +351,9 @@ impl<'a> Disks<'a> {
         holders
     }
 
-    /// Returns the best node for one more replica beside `target`: in a zone with few of them, then with few replicas
-    /// for its weight. Where domains have two shards, an emptier one comes first, and then another disk of the same
-    /// host.
+    /// Returns the best node for one more replica beside `target`: in a zone with few of them, then a hard disk, then
+    /// with few replicas for its weight. Where domains have two shards, an emptier one comes first, and then another disk
+    /// of the same host.
     fn next(&self, volume: VolumeId, target: &[NodeId], purpose: Purpose) -> Option<NodeId> {
         let most = if purpose == Purpose::Crowded { PARITY_SHARDS_MAX } else { 1 };
         let is_apart = |disk: &&&DiskView| self.crowd(target, disk.node.node).0 < most;
@@ -359,7 +371,8 @@ impl<'a> Disks<'a> {
         };
         let rank = |disk: &&&DiskView| {
             let tie = tie(GroupId(volume.0), disk.node.node);
-            (self.crowd(target, disk.node.node), in_zone(&disk.node.zone), load(disk), tie)
+            let is_spared = self.is_spared(disk.node.node);
+            (self.crowd(target, disk.node.node), in_zone(&disk.node.zone), is_spared, load(disk), tie)
         };
         let answers = |disk: &&&DiskView| !disk.is_away;
         self.usable

@@ -23,6 +23,7 @@ use crate::cluster::{Cluster, ClusterNetwork, ClusterOptions, MembershipOptions}
 use crate::data::{DataKey, EncryptionOptions, RepairOptions};
 use crate::error::Result;
 use crate::id::{ClusterId, NodeId};
+use crate::metadata::membership::disk_kind::DiskKind;
 use crate::metadata::secret_box::MasterKey;
 use crate::peer::AddressBook;
 use crate::peer::memory::Network;
@@ -151,6 +152,13 @@ pub async fn open(
         newest_level,
         groups: scenario.groups,
         code: scenario.code,
+        disk_kind: match (scenario.groups, node.0 % 3) {
+            // That run measures space, which moving groups would change.
+            _ if scenario.accident == Some(Accident::FullDisks) => DiskKind::Unknown,
+            (2, 2) => DiskKind::Ssd,
+            (2, _) => DiskKind::Hdd,
+            _ => DiskKind::Unknown,
+        },
         gone_after: if scenario.disk_faults.is_some() || scenario.accident == Some(Accident::Losses) {
             GONE_AFTER
         } else {

@@ -15,6 +15,8 @@ section! {
         /// Additional data directories, each on a disk of its own. A new one is added to the cluster automatically.
         /// Repeating `--data-dir` has the same effect.
         more_data_dirs: Vec<PathBuf> = Vec::new();
+        /// Data directories on fast disks that take only metadata and small objects. A new one is added automatically.
+        metadata_dirs: Vec<PathBuf> = Vec::new(), flag "--metadata-dir";
         /// Objects and parts up to this size are stored with their metadata instead of in chunks, which saves a sync.
         inline_bytes_max: ByteSize = ByteSize::kib(32);
         /// Size of the chunks that larger objects and parts are split into.
@@ -25,8 +27,8 @@ section! {
         /// How large objects are protected: `auto` (by the number of disks or machines), `copies`, or data and parity
         /// shards from `2+2` to `8+2`, which need as many disks or machines. Set the same on all nodes.
         code: Code = Code::Auto;
-        /// The status counts data directories on one device as one disk, and their free space once. Without it, each
-        /// directory counts as a disk.
+        /// The status counts data directories on one device as one disk, and their free space once, and SSDs are
+        /// told from hard disks. Without it, each directory counts as a disk of unknown kind.
         detect_devices: bool = true;
         /// Encrypts every new object and file. Without it, only those are encrypted whose request or bucket says so.
         encrypt: bool = false;

@@ -18,7 +18,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, NodeId, VolumeId};
 use crate::jobs::lifecycle::LifecycleJob;
 use crate::jobs::{dropped_buckets, trees};
-use crate::membership::LevelReport;
+use crate::membership::{KindReport, LevelReport};
 use crate::metadata::command::Change;
 use crate::metadata::outcome::Outcome;
 use crate::metadata::system_change::SystemChange;
@@ -71,6 +71,8 @@ impl Starting {
             tasks.spawn("placement", |stop| follower.run(stop));
             let report = LevelReport { node, system: groups.system().clone(), metadata: metadata.clone(), level };
             tasks.spawn("level report", |stop| report.run(stop));
+            let kind = KindReport { parts: parts.clone(), kind: options.disk_kind, engine: cluster.engine().clone() };
+            tasks.spawn_resumable("kind report", kind.run());
             tasks.spawn("residents", |stop| residents.run(stop));
             let volumes = VolumeRebalancer::new(
                 parts.clone(),

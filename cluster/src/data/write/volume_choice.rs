@@ -59,7 +59,8 @@ pub fn choose_for_small(
         (true, space) => space,
         (false, _) => None,
     };
-    let fullest = group.voters.iter().filter_map(space).min_by_key(|space| space.free_bytes)?;
+    let limiting = group.voters.iter().filter(|node| !keeps_small_bodies(map, **node, look));
+    let fullest = limiting.filter_map(space).min_by_key(|space| space.free_bytes)?;
     if fullest.free_bytes > fullest.total_bytes / 2 {
         return None;
     }
@@ -75,6 +76,11 @@ pub fn choose_for_small(
         None if !fullest.takes_objects => choose_of(map, volumes, look, &mut random).ok(),
         drawn => drawn,
     }
+}
+
+/// Small bodies are what a fast disk is for, so it keeps them until a quarter of it is left for other metadata.
+pub fn keeps_small_bodies(map: &ReplicaMap, node: NodeId, look: Look<'_>) -> bool {
+    map.is_fast(node) && look(node).1.is_some_and(|space| space.free_bytes > space.total_bytes / 4)
 }
 
 fn choose_of(
@@ -267,6 +273,22 @@ mod tests {
         assert_eq!(chosen([1, 2], [even, (0, 100), (10, 100), (1, 100), even]), [2, 3], "one is full");
         assert_eq!(chosen([1, 2], [(0, 100); 5]), [0], "all are full");
         assert_eq!(chosen([1, 5], [(0, 100), (0, 100), (1, 100), (1, 100), (0, 100)]), [3]);
+    }
+
+    #[test]
+    fn a_fast_disk_keeps_small_bodies_until_a_quarter_is_left() {
+        let leaves = |free_bytes: u64| {
+            let look = |node: NodeId| {
+                let (free_bytes, total_bytes) = if node.0 == 3 { (free_bytes, 100) } else { (900, 1000) };
+                let incoming = Default::default();
+                (true, Some(DiskSpace { free_bytes, used_bytes: 0, total_bytes, takes_objects: true, incoming }))
+            };
+            let record =
+                crate::metadata::membership::GroupRecord::settled(crate::id::GroupId(1), [1, 3].map(NodeId).into());
+            let map = map_of(&[&[1, 2]]).with_fast(vec![NodeId(3)]);
+            choose_for_small(&map, &ReplicaSet::from(&record), &look, || 0).is_some()
+        };
+        assert_eq!([leaves(26), leaves(25)], [false, true]);
     }
 
     #[test]

@@ -122,7 +122,15 @@ mod tests {
             let (empty, letter) = (letter.starts_with('.'), letter.trim_start_matches('.'));
             let node = NodeId(number);
             let up = letter != letter.to_uppercase();
-            nodes.push(NodeView { node, host: HostId(host), zone: letter.to_lowercase(), weight: 100, state, up });
+            nodes.push(NodeView {
+                node,
+                host: HostId(host),
+                zone: letter.to_lowercase(),
+                weight: 100,
+                state,
+                up,
+                role: Default::default(),
+            });
             if !empty {
                 let voters = vec![node];
                 groups.push(GroupView {

@@ -218,7 +218,8 @@ impl GroupMover {
 async fn plan_leaders(placement: Arc<Placement>) -> Result<Leaders> {
     let plan = move || {
         // All nodes count as up, because nodes may disagree about that.
-        let nodes: Vec<NodeView> = placement.nodes.values().map(|record| NodeView::of(record, true)).collect();
+        let nodes: Vec<NodeView> =
+            placement.nodes.values().map(|record| NodeView::in_placement(&placement, record, true)).collect();
         let groups: Vec<GroupView> = placement.groups.values().map(GroupView::of).collect();
         Ok(Arc::new(planner::leaders(&nodes, &groups)))
     };

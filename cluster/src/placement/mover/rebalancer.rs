@@ -13,6 +13,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::blocking;
+use crate::client::disk_roles::Tier;
 use crate::client::placement::Placement;
 use crate::error::{Error, ErrorKind, Result};
 use crate::hosts::Hosts;
@@ -206,7 +207,7 @@ impl Rebalancer {
             let since = self.down.entry(record.node).or_insert_with(Instant::now);
             since.elapsed() < limit && !(is_host_up && self.hosts.has_failed(record.node))
         };
-        NodeView::of(record, up)
+        NodeView::in_placement(placement, record, up)
     }
 }
 
@@ -217,9 +218,15 @@ impl Rebalancer {
 const SYSTEM_VOTERS_MAX: usize = 5;
 const SYSTEM_VOTERS_MIN: usize = 3;
 
-pub async fn targets(nodes: Vec<NodeView>, groups: Vec<GroupView>, placement: &Placement) -> Result<Targets> {
+pub async fn targets(mut nodes: Vec<NodeView>, groups: Vec<GroupView>, placement: &Placement) -> Result<Targets> {
     // Only groups without bytes may have replicas on several disks of a host.
     let (in_volumes, voters) = (placement.groups_in_volumes(), 2 * placement.failures_to_tolerate + 1);
+    if groups.iter().any(|view| !in_volumes.contains(&view.group)) {
+        // Such a group would take its large objects along to a fast disk.
+        for node in &mut nodes {
+            node.role.tier = if node.role.is_metadata_only { Tier::Full } else { Tier::Usual };
+        }
+    }
     let plan_all = move || {
         let without_bytes: Vec<GroupView> =
             groups.iter().filter(|view| in_volumes.contains(&view.group)).cloned().collect();
@@ -257,6 +264,7 @@ mod tests {
             weight: 100,
             state: NodeState::Active,
             up: true,
+            role: Default::default(),
         };
         let mut nodes: Vec<NodeView> = (1..=count).map(view).collect();
         change(&mut nodes[1]);

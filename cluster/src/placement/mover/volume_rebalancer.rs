@@ -59,7 +59,7 @@ impl VolumeRebalancer {
         let volumes: Vec<VolumeRecord> = placement.volumes.values().cloned().collect();
         let aim = Aim { home, code: self.code, failures: placement.failures_to_tolerate };
         let has_safety_level = self.parts.metadata.level() >= SAFETY_LEVEL;
-        let failures = self.tolerance.failures(self.code, nodes, home);
+        let failures = self.tolerance.failures_after(aim.failures, self.code, nodes, home);
         if has_safety_level && failures != aim.failures {
             tracing::info!(failures, "the cluster tolerates another number of failures from now on");
             return self.commit(SystemChange::SetTolerance { failures: failures as u16 }).await;

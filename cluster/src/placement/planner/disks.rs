@@ -87,6 +87,7 @@ mod tests {
             weight: 100,
             state: NodeState::Active,
             up: true,
+            role: Default::default(),
         };
         of.iter().map(view).collect()
     }

@@ -1,5 +1,5 @@
 //! Decides which of its nodes should lead each group, so that nodes lead groups in proportion to their replicas.
-//! Owns: the choice. A leader that may stay does so, unless its node leads more than its share.
+//! Owns: the choice, among the fastest disks of a group. A leader that may stay does so, unless its node leads more than its share.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,9 @@ pub fn choose(
     let mut candidates = Vec::new();
     let mut leaders = BTreeMap::new();
     for (group, nodes) in targets {
-        let able: Vec<usize> = nodes.iter().filter_map(|node| topology.index_of(*node)).collect();
+        let mut able: Vec<usize> = nodes.iter().filter_map(|node| topology.index_of(*node)).collect();
+        let best = able.iter().map(|disk| topology.get(*disk).tier).min();
+        able.retain(|disk| Some(topology.get(*disk).tier) == best);
         if !able.is_empty() {
             candidates.push((*group, able));
         } else if let Some(leader) = current.get(group).filter(|leader| nodes.contains(leader)) {

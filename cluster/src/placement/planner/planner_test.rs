@@ -1,6 +1,7 @@
 //! Compares the planner with its rules and with the exact minimum of moves (a flow), in clusters of up to 1,000 nodes.
 
 mod disks;
+mod kinds;
 mod minimum;
 mod scale;
 mod steps;
@@ -16,7 +17,7 @@ const REPLICATION: usize = 3;
 
 fn node(id: u64, zone: &str, weight: u32) -> NodeView {
     let (node, host) = (NodeId(id), HostId(id));
-    NodeView { node, host, zone: zone.to_owned(), weight, state: NodeState::Active, up: true }
+    NodeView { node, host, zone: zone.to_owned(), weight, state: NodeState::Active, up: true, role: Default::default() }
 }
 
 fn on_host(first: u64, view: NodeView) -> NodeView {

@@ -2,8 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use crate::client::disk_roles::Tier;
 use crate::id::{GroupId, HostId, NodeId};
 use crate::placement::planner::NodeView;
+
+/// A disk outweighs those of the next tier so far that they get only the replicas which the rules for hosts and zones keep
+/// from it: what their weight would give them is less than `ROUNDING`.
+const TIER_FACTOR: f64 = 1e16;
 
 pub struct Disk {
     pub node: NodeId,
@@ -11,6 +16,7 @@ pub struct Disk {
     pub host: usize,
     pub zone: usize,
     pub weight: f64,
+    pub tier: Tier,
 }
 
 /// The nodes of a host are lost together, so it gets at most one replica of a group.
@@ -49,9 +55,14 @@ impl Topology {
                 hosts.push(Host { host: view.host, zone, weight: 0.0 });
                 hosts.len() - 1
             });
-            let weight = f64::from(view.weight);
+            let tier = view.role.tier;
+            let weight = match tier {
+                Tier::Fast => f64::from(view.weight) * TIER_FACTOR,
+                Tier::Usual => f64::from(view.weight),
+                Tier::Full => f64::from(view.weight) / TIER_FACTOR,
+            };
             hosts[host].weight += weight;
-            disks.push(Disk { node: view.node, host, zone: hosts[host].zone, weight });
+            disks.push(Disk { node: view.node, host, zone: hosts[host].zone, weight, tier });
         }
         Self { disks, hosts, zones }
     }
@@ -60,7 +71,7 @@ impl Topology {
     pub fn on_host(&self, host: usize) -> Self {
         let here = self.disks.iter().filter(|disk| disk.host == host);
         let disks: Vec<Disk> =
-            here.map(|disk| Disk { node: disk.node, host: 0, zone: 0, weight: disk.weight }).collect();
+            here.map(|disk| Disk { node: disk.node, host: 0, zone: 0, weight: disk.weight, tier: disk.tier }).collect();
         let Host { host, weight, .. } = self.hosts[host];
         Self { disks, hosts: vec![Host { host, zone: 0, weight }], zones: vec![1] }
     }
@@ -209,6 +220,7 @@ mod tests {
             weight: 100,
             state: NodeState::Active,
             up: true,
+            role: Default::default(),
         };
         Topology::of(&zones.iter().enumerate().map(view).collect::<Vec<_>>())
     }
@@ -231,6 +243,7 @@ mod tests {
             weight: 100,
             state: NodeState::Active,
             up: true,
+            role: Default::default(),
         };
         let nodes = [view(1, 1, "a"), view(2, 1, "a"), view(3, 1, "other"), view(4, 4, "b"), view(5, 5, "b")];
         let topology = Topology::of(&nodes);
@@ -247,6 +260,7 @@ mod tests {
             weight: *weight,
             state: NodeState::Active,
             up: true,
+            role: Default::default(),
         };
         let nodes: Vec<NodeView> = nodes.iter().enumerate().map(view).collect();
         shares(&Topology::of(&nodes), groups, 3).into_iter().map(|share| share.ideal).collect()

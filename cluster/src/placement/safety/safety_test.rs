@@ -1,6 +1,7 @@
 //! What may fail is counted from the replicas that work, and space from the disks that have some.
 
 use super::*;
+use crate::client::disk_roles::{DiskRole, Tier};
 use crate::data::Device;
 use crate::id::{GroupId, VolumeId};
 use crate::metadata::membership::NodeRecord;
@@ -47,6 +48,17 @@ fn safety(volumes: &[&[u64]], voters: &[u64], down: &[u64]) -> Safety {
         |node| complete_if(!down.contains(&node.0)),
         |_| space(10, 0, (0, 0)),
     )
+}
+
+#[test]
+fn a_majority_of_the_voters_needs_fast_disks_on_as_many_hosts() {
+    let missing = |fast: &[u64]| {
+        let mut placement = placement(&[], &[1, 3, 4]);
+        let role = DiskRole { tier: Tier::Fast, is_metadata_only: false };
+        placement.roles = fast.iter().map(|node| (NodeId(*node), role)).collect();
+        Safety::of(&placement, OPTIONS, |_| complete_if(true), |_| None).fast_disks_missing
+    };
+    assert_eq!([missing(&[]), missing(&[1]), missing(&[1, 2]), missing(&[1, 3])], [0, 1, 1, 0]);
 }
 
 #[test]

@@ -26,6 +26,10 @@ const BATCH_BYTES_MAX: u64 = 256 << 20;
 /// How finely parts of a disk are compared. A small store on a large disk has its volumes evenly spread, too.
 const UNITS: i128 = 1_000_000_000_000_000;
 
+/// A hard disk takes volumes from SSDs until it is so full, and gives them some once it is that full (`fast_disks`).
+const TAKES_FROM_SSD_UNITS: i128 = UNITS / 2;
+const GIVES_TO_SSD_UNITS: i128 = UNITS / 4 * 3;
+
 /// The bytes that the volumes on a disk have, or will have when all bytes are where they belong.
 #[derive(Clone, Copy, Debug)]
 struct Fill {
@@ -87,6 +91,10 @@ pub fn balance(
         volumes.iter().filter(|volume| !volume.is_settled()).flat_map(VolumeRecord::nodes).collect();
     let mut fills = present.fills(volumes, sizes);
     fills.sort_by_key(|fill| (fill.part(), fill.node));
+    let off_ssds = present.off_ssds(volumes, sizes, &fills, &busy);
+    if !off_ssds.is_empty() {
+        return off_ssds;
+    }
     let sum = |of: fn(&Fill) -> u64| fills.iter().map(|fill| i128::from(of(fill))).sum::<i128>();
     let mean = sum(|fill| fill.stored_bytes) * UNITS / sum(|fill| fill.usable_bytes).max(1);
     let mut steps = Vec::new();
@@ -96,6 +104,8 @@ pub fn balance(
         let held: Vec<(u64, &VolumeRecord)> =
             held.filter_map(|volume| Some((*sizes.get(&volume.volume)?, volume))).collect();
         let emptier = fills.iter().take_while(|other| other.is_emptier_than(&fullest));
+        let may_give_to_ssd = present.is_spared(fullest.node) || fullest.part() > GIVES_TO_SSD_UNITS;
+        let emptier = emptier.filter(|other| may_give_to_ssd || !present.is_spared(other.node));
         let emptier = emptier.filter(|other| !busy.contains(&other.node));
         let batch =
             emptier.map(|other| present.batch(held.clone(), fullest, *other, mean)).find(|batch| !batch.is_empty());
@@ -108,6 +118,41 @@ pub fn balance(
 }
 
 impl Disks<'_> {
+    /// Returns one batch of moves from SSDs to hard disks.
+    fn off_ssds(
+        &self,
+        volumes: &[VolumeRecord],
+        sizes: &BTreeMap<VolumeId, u64>,
+        fills: &[Fill],
+        busy: &BTreeSet<NodeId>,
+    ) -> Vec<VolumeStep> {
+        let takes = |fill: &Fill| !self.is_spared(fill.node) && !busy.contains(&fill.node);
+        let mut hard: Vec<Fill> = fills.iter().copied().filter(takes).collect();
+        let (mut steps, mut batch_bytes, mut counts) = (Vec::new(), 0, self.volume_counts.clone());
+        for volume in volumes.iter().filter(|volume| volume.holders.iter().all(|holder| !busy.contains(holder))) {
+            let Some(place) = volume.holders.iter().position(|holder| self.is_spared(*holder)) else { continue };
+            let bytes = sizes.get(&volume.volume).copied().unwrap_or(0);
+            let fits = |to: &&mut Fill| {
+                bytes < to.spare_bytes
+                    && to.part_with(i128::from(bytes)) <= TAKES_FROM_SSD_UNITS
+                    && !volume.holders.contains(&to.node)
+                    && self.may_replace(&volume.holders, volume.holders[place], to.node)
+            };
+            let to = hard.iter_mut().filter(fits).min_by_key(|to| (to.part(), counts.get(&to.node).copied()));
+            let Some(to) = to else { continue };
+            batch_bytes += bytes;
+            if !steps.is_empty() && batch_bytes > BATCH_BYTES_MAX {
+                break;
+            }
+            (to.stored_bytes, to.spare_bytes) = (to.stored_bytes + bytes, to.spare_bytes - bytes);
+            *counts.entry(to.node).or_default() += 1;
+            let mut target = volume.holders.clone();
+            target[place] = to.node;
+            steps.push(VolumeStep::SetTarget { volume: volume.volume, target, expected_step: volume.step });
+        }
+        steps
+    }
+
     /// Leaves out disks whose free space is not known.
     fn fills(&self, volumes: &[VolumeRecord], sizes: &BTreeMap<VolumeId, u64>) -> Vec<Fill> {
         let mut stored: BTreeMap<NodeId, u64> = BTreeMap::new();

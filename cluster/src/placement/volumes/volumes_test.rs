@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 mod balancing;
+mod kinds;
 mod recoding;
 
 use super::{Aim, DiskView, VolumeStep, balance, home, steps, takes_new_blobs};
@@ -45,7 +46,7 @@ impl Machines {
             incoming: Default::default(),
         });
         self.disks.push(DiskView {
-            node: NodeView { node, host, zone, weight: 100, state, up: true },
+            node: NodeView { node, host, zone, weight: 100, state, up: true, role: Default::default() },
             is_away: false,
             space,
         });

@@ -1,0 +1,89 @@
+//! Records the kind of this node's disk, and whether a fast disk has filled up (docs/internals/nodes.md).
+//! Invariant: nothing is committed while the record is correct, or before format level 3.
+
+use std::time::Duration;
+
+use onggi_storage_engine::StorageEngine;
+use onggi_storage_engine::format::Level;
+
+use crate::error::Result;
+use crate::metadata::command::Change;
+use crate::metadata::membership::NodeState;
+use crate::metadata::membership::disk_kind::{DiskKind, DiskKindRecord};
+use crate::metadata::system_change::SystemChange;
+use crate::placement::Parts;
+
+const LEVEL: Level = Level(3);
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Groups leave a fast disk while it still takes their changes: when objects can use less than one part in this many of
+/// it, and less than so many bytes.
+const MARGIN_PART: u64 = 20;
+const MARGIN_BYTES_MAX: u64 = 2 << 30;
+
+pub(crate) struct KindReport {
+    pub parts: Parts,
+    pub kind: DiskKind,
+    pub engine: StorageEngine,
+}
+
+impl KindReport {
+    /// Runs until dropped.
+    pub async fn run(self) {
+        loop {
+            if let Err(error) = self.compare().await {
+                tracing::debug!(%error, "cannot record the kind of this disk; trying again");
+            }
+            tokio::time::sleep(INTERVAL).await;
+        }
+    }
+
+    async fn compare(&self) -> Result<()> {
+        let (node, placement) = (self.parts.node, self.parts.placement.now());
+        let is_member = placement.nodes.get(&node).is_some_and(|record| record.state != NodeState::Removed);
+        let disk = self.engine.disk().health().status();
+        if !is_member || disk.failed.is_some() || self.parts.metadata.level() < LEVEL {
+            return Ok(());
+        }
+        let unknown = DiskKindRecord { node, kind: DiskKind::Unknown, free_bytes_needed: None };
+        let recorded = placement.disk_kinds.get(&node).copied().unwrap_or(unknown);
+        let free_bytes_needed = if placement.roles.contains_key(&node) {
+            let database_bytes = || self.engine.metadata_store().database_bytes();
+            let free_bytes = if disk.takes_objects { disk.available_bytes } else { 0 };
+            free_bytes_needed(recorded.free_bytes_needed, free_bytes, disk.total_bytes, database_bytes)
+        } else {
+            None
+        };
+        let due = DiskKindRecord { node, kind: self.kind, free_bytes_needed };
+        if due != recorded {
+            tracing::info!(node = node.0, kind = due.kind.name(), ?free_bytes_needed, "recording the kind of a disk");
+            // A refusal means that the node has left the cluster, which the next check shows.
+            self.parts.metadata.commit(Change::System(SystemChange::ReportDiskKind(due))).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Groups that leave free their own space. They return only when twice as much is free, or they would come and go.
+fn free_bytes_needed(
+    recorded: Option<u64>,
+    free_bytes: u64,
+    total_bytes: u64,
+    database_bytes: impl FnOnce() -> u64,
+) -> Option<u64> {
+    let margin_bytes = (total_bytes / MARGIN_PART).min(MARGIN_BYTES_MAX);
+    let is_full = free_bytes < recorded.unwrap_or(margin_bytes);
+    is_full.then(|| recorded.unwrap_or_else(|| 2 * (database_bytes() + margin_bytes)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn groups_do_not_return_for_the_space_that_they_freed_by_leaving() {
+        let needed = |recorded, free_bytes| free_bytes_needed(recorded, free_bytes, 1000, || 300);
+        assert_eq!([needed(None, 50), needed(None, 49)], [None, Some(700)]);
+        assert_eq!([needed(Some(700), 349), needed(Some(700), 700)], [Some(700), None]);
+    }
+}

@@ -1,0 +1,139 @@
+//! Volumes keep off fast disks, where that costs no safety.
+
+use proptest::prelude::*;
+
+use super::*;
+use crate::client::disk_roles::{DiskRole, Tier};
+use crate::metadata::system_change::SystemChange;
+use crate::placement::Tolerance;
+use crate::placement::volumes::{Sizes, begin_recodings};
+
+const SSD: DiskRole = DiskRole { tier: Tier::Fast, is_metadata_only: false };
+const METADATA: DiskRole = DiskRole { tier: Tier::Fast, is_metadata_only: true };
+
+impl Machines {
+    fn with_role(mut self, nodes: &[u64], role: DiskRole) -> Self {
+        nodes.iter().for_each(|node| self.disk(*node).node.role = role);
+        self
+    }
+
+    fn volumes_on(&self, node: u64) -> usize {
+        self.volumes.iter().filter(|volume| volume.holders.contains(&NodeId(node))).count()
+    }
+
+    fn sizes_of(&self, bytes: u64) -> BTreeMap<VolumeId, u64> {
+        self.volumes.iter().map(|volume| (volume.volume, bytes)).collect()
+    }
+
+    /// Carries out all steps and moves, with volumes of so many bytes on disks of 1,000, until none is left.
+    fn come_to_rest(&mut self, bytes: u64) {
+        for _ in 0..1000 {
+            let nodes: Vec<NodeView> = self.disks.iter().map(|disk| disk.node.clone()).collect();
+            self.failures = Tolerance::Auto.failures_after(self.failures, self.code, &nodes, HostId(1));
+            if self.carry_out() > 0 {
+                continue;
+            }
+            for node in 1..=self.disks.len() as u64 {
+                let used_bytes = bytes * self.volumes_on(node) as u64;
+                let space = self.disk(node).space.as_mut().unwrap();
+                (space.used_bytes, space.free_bytes, space.total_bytes) = (used_bytes, 1000 - used_bytes, 1000);
+            }
+            let moves = balance(&self.disks, HostId(1), &self.volumes, &self.sizes_of(bytes));
+            if moves.is_empty() {
+                return;
+            }
+            for step in moves {
+                let VolumeStep::SetTarget { volume, target, .. } = step else { panic!("{step:?}") };
+                let record = &mut self.volumes[volume.0 as usize - 1];
+                (record.holders, record.target) = (target.clone(), target);
+            }
+        }
+        panic!("planning does not end: {:?}", self.disks);
+    }
+
+    /// Returns how many disks, or hosts from three on, may fail. Groups survive no more than `failures`.
+    fn may_fail(&self) -> usize {
+        let by_host = self.disks.iter().map(|disk| disk.node.host).collect::<BTreeSet<_>>().len() >= 3;
+        let domain = |node: &NodeId| if by_host { self.disks[node.0 as usize - 1].node.host.0 } else { node.0 };
+        let spare = |volume: &VolumeRecord| {
+            let domains: BTreeSet<u64> = volume.holders.iter().map(domain).collect();
+            assert_eq!(domains.len(), volume.holders.len(), "{volume:?}");
+            domains.len() - usize::from(volume.data_shards.max(1))
+        };
+        self.volumes.iter().map(spare).min().unwrap().min(self.failures)
+    }
+}
+
+#[test]
+fn two_fast_disks_beside_four_hard_disks_get_no_volumes() {
+    for (role, failures) in [(SSD, 2), (METADATA, 1)] {
+        let mut machines = Machines::new(&[6]).with_role(&[5, 6], role);
+        machines.come_to_rest(1);
+        assert_eq!((machines.volumes_on(5), machines.volumes_on(6), machines.may_fail()), (0, 0, failures));
+    }
+}
+
+#[test]
+fn volumes_leave_an_ssd_and_return_only_when_the_hard_disks_fill_up() {
+    let mut machines = Machines::new(&[3]);
+    machines.come_to_rest(1);
+    let mut machines = machines.with_role(&[3], SSD);
+    machines.come_to_rest(1);
+    assert_eq!((machines.volumes_on(1), machines.volumes_on(3)), (48, 0));
+    machines.come_to_rest(14);
+    assert_eq!(machines.volumes_on(3), 0, "two thirds are used");
+    machines.come_to_rest(18);
+    assert!(machines.volumes_on(3) > 0);
+}
+
+#[test]
+fn an_ssd_replaces_a_lost_hard_disk_if_nothing_else_can() {
+    let mut machines = Machines::new(&[3]).with_role(&[3], SSD);
+    machines.come_to_rest(1);
+    machines.disk(2).node.up = false;
+    machines.come_to_rest(1);
+    assert_eq!((machines.volumes_on(2), machines.may_fail()), (0, 1));
+}
+
+#[test]
+fn shards_that_need_fast_disks_stay_there_until_they_have_a_narrower_code() {
+    for role in [SSD, METADATA] {
+        let mut machines = Machines::new(&[6]);
+        machines.come_to_rest(1);
+        let mut machines = machines.with_role(&[5, 6], role);
+        machines.come_to_rest(1);
+        assert_eq!(machines.may_fail(), 2);
+        let sizes = Sizes { all: &machines.sizes_of(1), large: &BTreeMap::new() };
+        let begun = begin_recodings(&machines.disks, machines.aim(), &machines.volumes, &sizes);
+        let is_narrower = |change: &SystemChange| {
+            matches!(change, SystemChange::BeginRecoding { data_shards: 2, parity_shards: 2, .. })
+        };
+        assert!(!begun.is_empty() && begun.iter().all(is_narrower), "{begun:?}");
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(16))]
+
+    /// Disks get their kinds while the store is running, or have them from the start.
+    #[test]
+    fn kinds_never_make_volumes_less_safe_and_planning_ends(
+        hosts in prop_oneof![proptest::collection::vec(1..9u64, 1), proptest::collection::vec(1..3u64, 3..7)],
+        kinds in proptest::collection::vec(0..4usize, 12),
+    ) {
+        let (mut running, mut fresh) = (Machines::new(&hosts), Machines::new(&hosts));
+        running.come_to_rest(1);
+        let without = running.may_fail();
+        for (node, kind) in (1..=running.disks.len() as u64).zip(kinds) {
+            // The first directory of a host is never a metadata disk.
+            let is_first = running.disk(node).node.host.0 == node;
+            let role = [DiskRole::default(), DiskRole::default(), SSD, if is_first { SSD } else { METADATA }][kind];
+            running.disk(node).node.role = role;
+            fresh.disk(node).node.role = DiskRole { is_metadata_only: false, ..role };
+        }
+        for machines in [&mut running, &mut fresh] {
+            machines.come_to_rest(1);
+            prop_assert!(machines.may_fail() >= without);
+        }
+    }
+}

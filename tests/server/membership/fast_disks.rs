@@ -1,0 +1,38 @@
+//! Metadata disks beside other disks: groups and their leaders move there, and large objects do not.
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::disks::Place;
+use super::users::Users;
+use crate::node::Node;
+use crate::place::wait_until_safe;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn metadata_disks_get_all_groups_and_no_chunks() {
+    let directory = TempDir::new().unwrap();
+    let place = Place::new(&directory, &["a", "b"]);
+    let mut command = place.command();
+    command.args(["--set", "cluster.groups=3"]);
+    for name in ["fast-1", "fast-2"] {
+        command.arg("--metadata-dir").arg(directory.path().join(name));
+    }
+    let node = Node::run(command, &place.data_dirs[0]);
+    let of_fast = |status: &Value, field: &str| -> Vec<u64> {
+        let fast = status["drives"].as_array().unwrap().iter().filter(|disk| disk["kind"] == "metadata");
+        fast.map(|disk| disk.pointer(field).unwrap().as_u64().unwrap()).collect()
+    };
+    node.wait_until("the metadata disks have all groups, lead them and take the requests", &["status"], |status| {
+        of_fast(status, "/groups") == [4, 4]
+            && of_fast(status, "/groups_led").iter().sum::<u64>() == 4
+            && of_fast(status, "/node").contains(&status["node"].as_u64().unwrap())
+    });
+    wait_until_safe(&node);
+    let users = Users::create(&node).await;
+    users.put(&node, "first").await;
+    users.verify(&node, "first").await;
+    let status = node.admin_json(&["status"]);
+    assert_eq!(of_fast(&status, "/chunks/chunks"), [0, 0], "{status}");
+    assert!(status["chunks"]["chunks"].as_u64().unwrap() > 0, "{status}");
+    assert!(!status["warnings"].to_string().contains("--metadata-dir"), "{status}");
+}
