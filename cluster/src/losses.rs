@@ -14,7 +14,7 @@ use crate::client::placement::Placement;
 use crate::client::{MetadataClient, Route};
 use crate::data::{BlobLayout, DataClient, Held};
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::{BlobId, EntryId, NodeId, OwnerKey, UserId, VersionId};
+use crate::id::{BlobId, EntryId, NodeId, OwnerKey, UserId};
 use crate::metadata::command::Change;
 use crate::metadata::contents::Naming;
 use crate::metadata::key::{self, BucketKey, Key, OwnerSpace, TreeKey, TreeSpace};
@@ -47,11 +47,11 @@ pub struct Lost {
     pub bytes: u64,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LostKind {
     Object,
-    /// Of an object. `None`: the null version.
-    OlderVersion(Option<VersionId>),
+    /// Of an object, with the id that clients see.
+    OlderVersion(String),
     File,
     OlderRevision,
     InTrash,
@@ -284,9 +284,7 @@ fn describe(view: &dyn MetadataView, row: &Row) -> Result<Option<Lost>> {
     };
     let (name, kind) = match (key, naming) {
         (BucketKey::Object { key }, _) => (key, LostKind::Object),
-        (BucketKey::Version { key, .. }, Naming::Version(record)) => {
-            (key, LostKind::OlderVersion((!record.is_null).then_some(record.version)))
-        }
+        (BucketKey::Version { key, .. }, Naming::Version(record)) => (key, LostKind::OlderVersion(record.id_text())),
         (_, Naming::Trash(item)) => (item.path, LostKind::InTrash),
         (BucketKey::Tree(TreeKey::Entry { parent, name }), _) => in_folder(parent, name, LostKind::File)?,
         (BucketKey::Tree(TreeKey::Revision { entry, .. }), _) => match tree::wherever(view, TreeSpace(space), entry)? {

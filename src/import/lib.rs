@@ -355,8 +355,9 @@ impl Import<'_> {
     /// others back.
     async fn key(&self, bucket: Bucket<'_>, key: &str, mut there: Vec<Entry>, here: Vec<Entry>) -> Result<()> {
         let is_complete = keep_readable(&mut there, bucket, &self.report)?;
-        let latest = there.last().filter(|latest| latest.id != NULL);
-        ensure!(latest.is_none() || latest != here.last(), "both addresses lead to the same store");
+        // An alias is the same in both stores on purpose.
+        let latest = there.iter().rfind(|entry| entry.id != NULL && entry.alias().is_none());
+        ensure!(latest.is_none_or(|latest| !here.contains(latest)), "both addresses lead to the same store");
         if let Source::Store(from) = self.from
             && self.arguments.delete
             && !pair_up(&there, &here).1.is_empty()

@@ -1,5 +1,6 @@
 //! The versions of a bucket, key by key, and which of them are the same in two stores.
-//! Owns: the id of an imported version. Its first half is its time, and its second a hash of the id in the source.
+//! Owns: the id of an imported version. Its first half is its time, and its second a hash of the id in the source. A
+//! UUID also stays as its alias.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -8,7 +9,8 @@ use anyhow::{Context, Result, ensure};
 use http::Method;
 use onggi_client::store::{Call, Store};
 use onggi_cluster::id::VersionId;
-use onggi_cluster::metadata::object::import::Origin;
+use onggi_cluster::metadata::object::alias::VersionAlias;
+use onggi_cluster::metadata::object::import::{Origin, OriginId};
 use onggi_s3::xml::reader::Element;
 use percent_encoding::percent_decode_str;
 use sha2::{Digest, Sha256};
@@ -139,7 +141,8 @@ pub struct Pair<'a> {
 pub fn pair_up<'a>(there: &'a [Entry], here: &'a [Entry]) -> (Vec<Pair<'a>>, Vec<&'a Entry>) {
     let id_of = |entry: &Entry| VersionId::parse(&entry.id);
     // Null versions are under `None`.
-    let mut unpaired: HashMap<_, _> = here.iter().map(|entry| (id_of(entry).map(VersionId::random), entry)).collect();
+    let hash_of = |entry: &Entry| entry.alias().map(|_| entry.hash()).or_else(|| id_of(entry).map(VersionId::random));
+    let mut unpaired: HashMap<_, _> = here.iter().map(|entry| (hash_of(entry), entry)).collect();
     let (mut pairs, mut next_clock) = (Vec::new(), 0);
     for entry in there {
         let (is_null, hash) = (entry.id == NULL, entry.hash());
@@ -150,13 +153,23 @@ pub fn pair_up<'a>(there: &'a [Entry], here: &'a [Entry]) -> (Vec<Pair<'a>>, Vec
         // Listings of this store have whole seconds.
         let alike = found.filter(|found| found.modified_ms / 1000 == entry.modified_ms / 1000);
         let is_here = if is_null { alike.is_some_and(|alike| alike.etag == entry.etag) } else { found.is_some() };
-        let origin = Origin { version, modified_ms: entry.modified_ms, is_null };
+        // What an earlier release has imported has no alias.
+        let id = match found.unwrap_or(entry).alias() {
+            Some(alias) => OriginId::Alias(alias),
+            None if is_null => OriginId::Null,
+            None => OriginId::Own,
+        };
+        let origin = Origin { version, modified_ms: entry.modified_ms, id };
         pairs.push(Pair { entry, origin, is_here, may_be_here: alike.is_some() });
     }
     (pairs, unpaired.into_values().collect())
 }
 
 impl Entry {
+    pub fn alias(&self) -> Option<VersionAlias> {
+        VersionAlias::parse(&self.id)
+    }
+
     /// All null versions have the same id, so theirs includes what else is known.
     fn hash(&self) -> u64 {
         let more = if self.id == NULL { format!(" {} {:?}", self.modified_ms, self.etag) } else { String::new() };
@@ -191,6 +204,18 @@ mod tests {
         let (pairs, surplus) = pair_up(&later, &here);
         assert_eq!((pairs[0].is_here, pairs[1].is_here, surplus.len()), (true, false, 2));
         assert!(pairs[1].origin.version > ids[2]);
+    }
+
+    #[test]
+    fn a_uuid_stays_and_is_known_again_also_from_an_earlier_release() {
+        let there = [entry("0f1e2d3c-4b5a-4978-8796-a5b4c3d2e1f0", 5000)];
+        let origin = pair_up(&there, &[]).0[0].origin;
+        assert_eq!(origin.alias().unwrap().to_string(), there[0].id);
+        for (id, known) in [(there[0].id.clone(), origin.id), (origin.version.to_string(), OriginId::Own)] {
+            let here = [entry(&id, 5000)];
+            let (pairs, surplus) = pair_up(&there, &here);
+            assert_eq!((pairs[0].is_here, pairs[0].origin.id, surplus.len()), (true, known, 0));
+        }
     }
 
     #[test]

@@ -12,12 +12,12 @@ use onggi_base::http::timestamp::iso_8601;
 use onggi_base::http::xml_writer::XmlWriter;
 use onggi_base::percent::segment;
 use onggi_client::store::{Call, has_code, repeated, status_of, unless_missing};
-use onggi_cluster::metadata::object::import::Origin;
+use onggi_cluster::metadata::object::alias::id_text;
+use onggi_cluster::metadata::object::import::{Origin, OriginId};
 use onggi_cluster::metadata::object::{ETag, Pairs};
-use onggi_s3::bucket::versioning::id_text;
 use onggi_s3::object::origin;
 
-use crate::listing::Entry;
+use crate::listing::{Entry, NULL};
 use crate::original::{Lock, Opened, Original, Span, Unproven, digest, tags_in, text};
 use crate::{Bucket, Import};
 
@@ -52,12 +52,15 @@ impl Version<'_> {
     }
 
     fn here(&self, method: Method) -> Call {
-        self.key(method).query("versionId", &id_text(self.origin.version, self.origin.is_null))
+        match self.origin.id {
+            OriginId::Null => self.key(method).query("versionId", NULL),
+            OriginId::Own | OriginId::Alias(_) => self.imported(method),
+        }
     }
 
     /// Unlike `here`, it never means a null version that a program has written since.
     pub fn imported(&self, method: Method) -> Call {
-        self.key(method).query("versionId", &self.origin.version.to_string())
+        self.key(method).query("versionId", &id_text(self.origin.version, false, self.origin.alias()))
     }
 
     fn key(&self, method: Method) -> Call {

@@ -65,10 +65,8 @@ pub fn sender(
 }
 
 pub fn add_version(facts: &mut Facts, version: VersionSelector) {
-    match version {
-        VersionSelector::Latest => {}
-        VersionSelector::Null => facts.add("s3:versionid", "null"),
-        VersionSelector::Id(id) => facts.add("s3:versionid", versioning::id_text(id, false)),
+    if let Some(id) = versioning::id_text(version) {
+        facts.add("s3:versionid", id);
     }
 }
 

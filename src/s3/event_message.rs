@@ -3,6 +3,7 @@
 
 use onggi_base::http::{etag, timestamp};
 use onggi_cluster::id::UserId;
+use onggi_cluster::metadata::object::alias;
 use onggi_cluster::notification::Event;
 use onggi_services::account_id;
 use onggi_services::buckets::live_events::BucketEvent;
@@ -16,7 +17,7 @@ pub fn event_message(event: &Event, region: &str) -> Value {
         owner: event.user.0,
         bucket: record.bucket.clone(),
         key: record.key.clone(),
-        version: record.version.map(|version| version.to_string()),
+        version: record.version.map(|version| alias::id_text(version, false, record.alias)),
         bytes: record.bytes,
         etag: record.etag.as_ref().map(etag::bare),
     };
@@ -81,6 +82,7 @@ mod tests {
             version: None,
             bytes: None,
             etag: None,
+            alias: None,
         };
         Event { user: UserId(1), clock: 0x19b_0000, record }
     }

@@ -14,14 +14,12 @@ use http_body_util::Empty;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use onggi_base::http::etag;
-use onggi_cluster::id::VersionId;
 use onggi_cluster::metadata::object::{Checksum, ETag};
 use onggi_cluster::metadata::outcome::ObjectWritten;
 use onggi_services::{BoxError, ObjectBytes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::bucket::logging::LoggedBody;
-use crate::bucket::versioning;
 use crate::checksum;
 use crate::service_error::VERSION_ID;
 
@@ -191,13 +189,13 @@ pub fn written(written: &ObjectWritten) -> Reply {
 /// Writes the ID of a new version, except for a null version, which every write to a bucket with suspended versioning
 /// creates (Amazon S3 User Guide, "Adding objects to versioning-suspended buckets").
 pub fn write_new_version(headers: &mut HeaderMap, written: &ObjectWritten) {
-    write_version(headers, written.versioned && !written.is_null, written.version, written.is_null);
+    write_version(headers, written.versioned && !written.is_null, written.version.to_string());
 }
 
 /// Writes the version ID. A bucket that never had versioning has none.
-pub fn write_version(headers: &mut HeaderMap, versioned: bool, version: VersionId, is_null: bool) {
+pub fn write_version(headers: &mut HeaderMap, versioned: bool, id: String) {
     if versioned {
-        insert(headers, VERSION_ID, versioning::id_text(version, is_null));
+        insert(headers, VERSION_ID, id);
     }
 }
 

@@ -15,7 +15,6 @@ use onggi_services::error::Digest;
 use onggi_services::objects::encryption::CustomerKeyFault;
 use onggi_services::{Error, ErrorKind};
 
-use crate::bucket::versioning;
 use crate::checksum;
 use crate::error::{ErrorCode, S3Error};
 
@@ -200,7 +199,7 @@ impl From<AclFault> for S3Error {
 fn of_delete_marker(marker: &VersionRecord, named: bool) -> S3Error {
     let error = S3Error::new(if named { ErrorCode::MethodNotAllowed } else { ErrorCode::NoSuchKey })
         .header(DELETE_MARKER, HeaderValue::from_static("true"));
-    let error = with_text(error, VERSION_ID, versioning::id_text(marker.version, marker.is_null));
+    let error = with_text(error, VERSION_ID, marker.id_text());
     if !named {
         return error;
     }

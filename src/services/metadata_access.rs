@@ -121,7 +121,7 @@ impl MetadataAccess {
         if options == VersionOptions::default() {
             return Ok(None);
         }
-        self.require_level(Level(2)).await?;
+        self.require_level(Level(if options.alias().is_some() { 3 } else { 2 })).await?;
         Ok(Some(options))
     }
 

@@ -19,11 +19,12 @@ use std::sync::Arc;
 
 use onggi_base::admission::ticket;
 use onggi_cluster::DataClient;
-use onggi_cluster::id::{OwnerKey, VersionId};
+use onggi_cluster::id::OwnerKey;
 use onggi_cluster::metadata::acl::Acl;
 use onggi_cluster::metadata::bucket::{BucketRecord, Versioning};
 use onggi_cluster::metadata::lifecycle::{self, LifecycleRecord, ObjectTraits};
 use onggi_cluster::metadata::notification::EventKind;
+use onggi_cluster::metadata::object::alias::VersionAlias;
 use onggi_cluster::metadata::object::command::{DeleteObject, PutObject, VersionSelector, WriteCondition};
 use onggi_cluster::metadata::object::import::Origin;
 use onggi_cluster::metadata::object::lock::ObjectLock;
@@ -80,6 +81,8 @@ pub struct Written {
     pub object: ObjectWritten,
     pub expiry: Option<Expiry>,
     pub encryption: Encryption,
+    /// Of an imported version. Clients see it instead of the id in `object`.
+    pub alias: Option<VersionAlias>,
 }
 
 #[derive(Clone, Debug)]
@@ -169,7 +172,7 @@ impl ObjectService {
             random: fresh::random(),
             quota_bytes: principal.quota_bytes,
         };
-        let watched = self.live.key_if_watched(&bucket, &put.key);
+        let watched = self.live.key_if_watched(&bucket, &put.key).filter(|_| origin.is_none());
         let written = match (of_version, options.event) {
             (None, _) if bucket_view::is_drive(&bucket) => {
                 Box::pin(self.drive_bucket(principal, owner, &bucket).put(put)).await?
@@ -179,7 +182,7 @@ impl ObjectService {
             (Some(options), event) => self.write(owner, OwnerChange::PutObjectWith { options, event, put }).await?,
         };
         self.live.written(options.event, (principal.user, &bucket), watched, &written);
-        Ok(Written { expiry: expiry(&written), object: written, encryption })
+        Ok(Written { expiry: expiry(&written), object: written, encryption, alias: origin.and_then(Origin::alias) })
     }
 
     /// Returns the bucket to write to, and its lifecycle rules. Fails early if the condition does not hold or the body
@@ -254,7 +257,7 @@ impl ObjectService {
             .await?;
         let missing = match selector {
             VersionSelector::Latest => Refusal::NoSuchKey,
-            VersionSelector::Null | VersionSelector::Id(_) => Refusal::NoSuchVersion,
+            VersionSelector::Null | VersionSelector::Id(_) | VersionSelector::Alias(_) => Refusal::NoSuchVersion,
         };
         let (mut version, is_latest, manifest, expiry, is_encrypted) =
             in_bucket.found.ok_or(Error::Refused(missing))?;
@@ -285,6 +288,7 @@ impl ObjectService {
             key: target.key.clone(),
             version: version.version,
             is_null: version.is_null,
+            alias: version.options.alias(),
             is_latest,
             modified_ms: version.modified_ms,
             replication: version.replication.state,
@@ -353,7 +357,7 @@ impl ObjectService {
         self.live.written(EventKind::Copy, place, watched_target, &written);
         // The outcome does not have the id of the source's delete marker.
         let deleted = ObjectDeleted { version: None, is_null: false, delete_marker: written.versioned };
-        self.live.deleted(place, watched_source, &deleted, false);
+        self.live.deleted(place, watched_source, &deleted, VersionSelector::Latest);
         Ok(written)
     }
 
@@ -370,7 +374,7 @@ impl ObjectService {
 
     pub async fn import_marker(&self, principal: &Principal, target: ObjectTarget, origin: Origin) -> Result<()> {
         let in_bucket = self.metadata.read_bucket(principal, &target.bucket, |_, _, _| Ok(())).await?;
-        self.metadata.require_level(Level(2)).await?;
+        self.metadata.require_level(Level(if origin.alias().is_some() { 3 } else { 2 })).await?;
         let change = OwnerChange::ImportMarker { bucket: in_bucket.bucket.id, key: target.key.into_string(), origin };
         self.metadata.commit(in_bucket.owner, change).await.map(drop)
     }
@@ -392,6 +396,9 @@ impl ObjectService {
         if deletions.is_empty() {
             return Ok(Vec::new());
         }
+        if deletions.iter().any(|deletion| matches!(deletion.version, VersionSelector::Alias(_))) {
+            self.metadata.require_level(Level(3)).await?;
+        }
         let mut deletes: Vec<DeleteObject> = deletions
             .into_iter()
             .map(|Deletion { key, version, condition }| DeleteObject {
@@ -410,8 +417,7 @@ impl ObjectService {
                     for (delete, result) in deletes.drain(..decided.len()).zip(&decided) {
                         let Ok(deleted) = result else { continue };
                         let watched = self.live.key_if_watched(&in_bucket.bucket, &delete.key);
-                        let is_named = delete.version != VersionSelector::Latest;
-                        self.live.deleted((principal.user, &in_bucket.bucket), watched, deleted, is_named);
+                        self.live.deleted((principal.user, &in_bucket.bucket), watched, deleted, delete.version);
                     }
                     results.extend(decided);
                 }
@@ -426,12 +432,12 @@ impl ObjectService {
         &self,
         principal: &Principal,
         target: &ObjectTarget,
-        version: VersionId,
+        version: VersionSelector,
         acl: Option<Acl>,
     ) -> Result<()> {
-        let found = self.find(principal, target, VersionSelector::Id(version)).await?;
+        let found = self.find(principal, target, version).await?;
         self.metadata.require_level(Level(2)).await?;
-        let key = found.key.into_string();
+        let (key, version) = (found.key.into_string(), found.version);
         let change = OwnerChange::SetObjectAcl { bucket: found.bucket.id, key, version, acl };
         self.metadata.commit(found.owner, change).await.map(drop)
     }

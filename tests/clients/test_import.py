@@ -70,6 +70,11 @@ def contents(s3, bucket):
     return seen + [(marker["Key"], marker["IsLatest"], int(marker["LastModified"].timestamp())) for marker in listed.get("DeleteMarkers", [])]
 
 
+def ids(s3, bucket):
+    listed = s3.list_object_versions(Bucket=bucket)
+    return [(entry["Key"], entry["VersionId"]) for kind in ("Versions", "DeleteMarkers") for entry in listed.get(kind, [])]
+
+
 @pytest.fixture(scope="module")
 def move(tmp_path_factory):
     folder, (port, console) = tmp_path_factory.mktemp("import"), free_ports(2)
@@ -144,6 +149,7 @@ def test_locks_and_settings(move):
     old.put_object(**bucket, Key="shorter than the default", ObjectLockMode="GOVERNANCE", ObjectLockRetainUntilDate=TOMORROW)
     move.run("--bucket", "locked", "--with-lifecycle")
     move.assert_same("locked")
+    assert ids(move.new, "locked") == ids(move.old, "locked")
     assert new.get_object_lock_configuration(**bucket)["ObjectLockConfiguration"] == lock
     assert new.get_bucket_lifecycle_configuration(**bucket)["Rules"] == rules
     assert new.get_bucket_tagging(**bucket)["TagSet"] == [{"Key": "team", "Value": "kiln"}]

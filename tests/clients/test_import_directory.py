@@ -18,7 +18,7 @@ from payload import MIB, payload
 from server import free_ports
 from test_iam import code_of
 from test_iam_limits import enable_versioning, policy
-from test_import import IN_PARTS, TOMORROW, Move, contents
+from test_import import IN_PARTS, TOMORROW, Move, contents, ids
 from test_named_keys import BINARY, read, start, under
 from test_replication import wait_until
 
@@ -111,7 +111,7 @@ def test_it_serves_what_minio_served(server, tmp_path, names):
     disks, new = tmp_path / "disks", server.endpoint.boto3()
     with minio(disks / names, server, tmp_path) as move:
         fill(move)
-        served = [contents(move.old, bucket) for bucket in BUCKETS]
+        served = [(contents(move.old, bucket), ids(move.old, bucket)) for bucket in BUCKETS]
     if names != "d1":
         shutil.rmtree(disks / "d2")
         damage(disks / "d3")
@@ -125,7 +125,7 @@ def test_it_serves_what_minio_served(server, tmp_path, names):
     assert [report[name] for name in ("failures", "copied", "unchanged", "access_keys")] == [[], 3, 13, 2]
     assert files_in(disks) == before
 
-    assert [contents(new, bucket) for bucket in BUCKETS] == served
+    assert [(contents(new, bucket), ids(new, bucket)) for bucket in BUCKETS] == served
     assert read(new, "sealed", "parts") == (payload(6 * MIB), "kiln")
     for bucket in ("plain", "sealed"):
         assert new.head_object(Bucket=bucket, Key="parts", PartNumber=2)["ContentLength"] == MIB

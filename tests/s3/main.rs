@@ -13,6 +13,7 @@ mod encryption;
 mod errors;
 mod forms;
 mod habits;
+mod imported_ids;
 mod lifecycle;
 mod listing;
 mod logging;

@@ -400,6 +400,9 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
         OwnerChange::SetReplication(set) => replication::apply::set_rules(draft, owner, set),
         OwnerChange::PutReplica(put) => replication::apply::put_replica(draft, owner, put),
         OwnerChange::SetReplicaTags(set) => replication::apply::set_replica_tags(draft, owner, set),
+        OwnerChange::SetReplicaAlias { bucket, key, version, alias } => {
+            object::alias::set_replica_alias(draft, owner, *bucket, key, (*version, *alias))
+        }
         OwnerChange::SettleOutbox(settle) => replication::apply::settle(draft, owner, settle),
         OwnerChange::RefillOutbox { bucket, refill } => replication::apply::refill(draft, owner, *bucket, refill),
         OwnerChange::MirrorBucket(change) => region::accounts::mirror_bucket(draft, owner, change),

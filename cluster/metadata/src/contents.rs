@@ -36,6 +36,7 @@ impl Naming {
             | BucketKey::Policy
             | BucketKey::NullVersion { .. }
             | BucketKey::LatestMarker { .. }
+            | BucketKey::Alias { .. }
             | BucketKey::Upload { .. }
             | BucketKey::Manifest { .. }
             | BucketKey::CompletedUpload { .. }

@@ -276,6 +276,7 @@ static TABLE: &[Row] = &[
             "CompleteFile.key",
             "Replica.key",
             "SetReplicaTags.key",
+            "SetReplicaAlias.key",
         ],
     ),
     row("the client token", CLIENT_TOKEN_BYTES, &["RenameObjectOnce.token"]),

@@ -10,6 +10,7 @@ use crate::field::{Field, Record};
 use crate::id::{BucketId, VersionId};
 use crate::limits;
 use crate::object::ETag;
+use crate::object::alias::VersionAlias;
 
 const NAME_BYTES_MAX: usize = limits::NOTIFICATION_TARGET_NAME_BYTES;
 
@@ -167,7 +168,7 @@ pub enum EventKind {
 }
 
 /// An event that was not delivered to its target yet.
-#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[derive(Clone, Debug, PartialEq, Eq, Record)]
 #[record("event record")]
 pub struct EventRecord {
     pub kind: EventKind,
@@ -182,6 +183,9 @@ pub struct EventRecord {
     /// The size of the object that was written, or of the version that was removed.
     pub bytes: Option<u64>,
     pub etag: Option<ETag>,
+    /// Clients see it instead of `version`.
+    #[since(level = 3)]
+    pub alias: Option<VersionAlias>,
 }
 
 /// The events of one owner's buckets that a target did not get.

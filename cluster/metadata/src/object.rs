@@ -1,5 +1,6 @@
 //! Versions of objects, and the parts of which they are made.
 
+pub mod alias;
 pub mod apply;
 pub mod checksum;
 pub mod command;
@@ -47,7 +48,7 @@ pub struct VersionOptions {
     /// Set if the version is encrypted under a named key.
     pub sealed_key: Option<SealedKey>,
     pub storage_class: StorageClass,
-    /// Set while an imported version is on its way, and no longer in its record.
+    /// Set while an imported version is on its way. Its record keeps only an origin with an alias.
     pub origin: Option<Origin>,
 }
 

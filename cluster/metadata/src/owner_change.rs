@@ -9,6 +9,7 @@ use crate::id::{BucketId, EntryId, GrantId, UploadId, UserId, VersionId};
 use crate::lifecycle::{ExpireVersions, SetLifecycle};
 use crate::named_key::SealedKey;
 use crate::notification::{EventKind, SetNotifications, SettleEvents};
+use crate::object::alias::VersionAlias;
 use crate::object::command::{CopyObject, DeleteObject, PutObject, VersionSelector, WriteCondition};
 use crate::object::import::Origin;
 use crate::object::lock::{ObjectLock, Retention};
@@ -185,6 +186,9 @@ pub enum OwnerChange {
     PutReplica(PutReplica),
     #[tag(34)]
     SetReplicaTags(SetReplicaTags),
+    /// Gives a replica the alias that it has in its source. From level 3 on.
+    #[tag(147)]
+    SetReplicaAlias { bucket: BucketId, key: String, version: VersionId, alias: VersionAlias },
     #[tag(32)]
     SettleOutbox(SettleOutbox),
     #[tag(33)]

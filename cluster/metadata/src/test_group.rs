@@ -12,6 +12,7 @@ use crate::command::{Change, Command};
 use crate::id::{BlobId, BucketId, GroupId, NodeId, OwnerKey, RequestId, UploadId, UserId, VersionId};
 use crate::key::{self, BucketKey, BucketSpace, Key, OwnerTableKey, Referent};
 use crate::membership::groups::VoterSets;
+use crate::object::alias::VersionAlias;
 use crate::object::{Content, ReferenceRecord, VersionKind, VersionRecord};
 use crate::outcome::Outcome;
 use crate::owner_change::OwnerChange;
@@ -181,6 +182,7 @@ struct Found {
     others: BTreeMap<(u64, String), Vec<VersionRecord>>,
     nulls: BTreeMap<(u64, String), VersionId>,
     latest_markers: BTreeMap<(u64, String), VersionId>,
+    aliases: BTreeMap<(u64, String, VersionAlias), VersionId>,
     parts: BTreeMap<(u64, UploadId, u16), u64>,
     listed_parts: BTreeSet<(u64, UploadId, u16)>,
     trees: BTreeMap<u64, (BucketSpace, TreeRecords)>,
@@ -229,6 +231,9 @@ impl Found {
             }
             BucketKey::LatestMarker { key } => {
                 self.latest_markers.insert((bucket, key), VersionId::from_bytes(value).unwrap());
+            }
+            BucketKey::Alias { key, alias } => {
+                self.aliases.insert((bucket, key, alias), VersionId::from_bytes(value).unwrap());
             }
             BucketKey::Upload { key, upload } => {
                 let record = UploadRecord::from_bytes(value).unwrap();
@@ -340,5 +345,13 @@ impl Found {
             assert_ne!(object.kind, VersionKind::DeleteMarker, "{key:?}: a delete marker stands as object");
         }
         assert_eq!(self.nulls, nulls, "where null versions stand");
+        let others = self.others.iter().flat_map(|(key, others)| others.iter().map(move |other| (key, other)));
+        let aliases: BTreeMap<_, _> = others
+            .chain(&self.objects)
+            .filter_map(|((bucket, key), record)| {
+                Some(((*bucket, key.clone(), record.options.alias()?), record.version))
+            })
+            .collect();
+        assert_eq!(self.aliases, aliases, "the rows of aliases");
     }
 }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use onggi_metadata::account::PasswordHash;
 use onggi_metadata::field::{Field, Record};
 use onggi_metadata::id::{UserId, VersionId};
+use onggi_metadata::object::alias::VersionAlias;
 use onggi_metadata::object::{Checksum, ETag};
 use onggi_metadata::region::{MirrorDigest, MirroredSettings};
 use onggi_metadata::replication::{Replica, ReplicaTags};
@@ -46,6 +47,9 @@ pub enum SentVersion {
     /// Changed tags of a version that was sent before, or came from another region.
     #[tag(1)]
     Tags { key: String, version: VersionId, tags: ReplicaTags },
+    /// The alias of a version that has arrived. Older releases refuse the whole message, so it holds nothing else.
+    #[tag(2)]
+    Alias { key: String, version: VersionId, alias: VersionAlias },
 }
 
 /// One entry for each version, in order: why it was refused, or `None` if it exists there.

@@ -28,7 +28,7 @@ use onggi_metadata::replication::{PutReplica, Replica, ReplicaContent, SetReplic
 use onggi_metadata::secret_box::SecretBox;
 use onggi_metadata::upload::{self, NewPart, UploadRecord};
 use onggi_metadata::view::MetadataView;
-use onggi_storage_engine::format::Record;
+use onggi_storage_engine::format::{Level, Record};
 
 use crate::comparison::{NamedVersion, standing};
 use crate::drive::{DriveReceiver, NameRules};
@@ -177,6 +177,13 @@ impl RegionReceiver {
             SentVersion::Tags { key, version, tags } => {
                 let set = SetReplicaTags { bucket: place.bucket, key, version, tags };
                 return self.decide(place, OwnerChange::SetReplicaTags(set)).await.map(|_| None);
+            }
+            SentVersion::Alias { key, version, alias } => {
+                if !self.metadata.reaches(Level(3)).await {
+                    return Ok(Some("an imported version's id requires the new release on all nodes".to_owned()));
+                }
+                let set = OwnerChange::SetReplicaAlias { bucket: place.bucket, key, version, alias };
+                return self.decide(place, set).await.map(|_| None);
             }
         };
         let content = match &replica.object {

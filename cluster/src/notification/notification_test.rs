@@ -194,6 +194,7 @@ fn events_of(user: UserId) -> Vec<Event> {
         version: None,
         bytes: None,
         etag: None,
+        alias: None,
     };
     (0..TOLD_AT_ONCE as u64).map(|clock| Event { user, clock, record: record(clock) }).collect()
 }

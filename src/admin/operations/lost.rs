@@ -28,7 +28,7 @@ pub async fn list(State(api): State<AdminApi>, Query(page): Query<Page>) -> Resu
     let item = |Lost { bucket, name, kind, bytes }| {
         let (kind, version) = match kind {
             LostKind::Object => ("object", None),
-            LostKind::OlderVersion(id) => ("older version", Some(id.map_or("null".into(), |id| id.to_string()))),
+            LostKind::OlderVersion(id) => ("older version", Some(id)),
             LostKind::File => ("file", None),
             LostKind::OlderRevision => ("older revision", None),
             LostKind::InTrash => ("in the trash", None),

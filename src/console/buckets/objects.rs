@@ -111,7 +111,7 @@ struct TagJson {
 
 impl ObjectJson {
     fn new(key: String, record: VersionRecord, latest: bool) -> Self {
-        let retention = record.lock.retention;
+        let (retention, version) = (record.lock.retention, record.id_text());
         let object = match record.kind {
             VersionKind::Object(object) => Some(object),
             VersionKind::DeleteMarker => None,
@@ -121,7 +121,7 @@ impl ObjectJson {
             media_type: file_metadata::media_type(given, &key).to_owned(),
             headers: object.as_ref().map(headers_of).unwrap_or_default(),
             key,
-            version: versioning::id_text(record.version, record.is_null),
+            version,
             latest,
             deleted: object.is_none(),
             size: object.as_ref().map_or(0, |object| object.bytes),
@@ -397,18 +397,17 @@ pub async fn delete(
     let mut decided =
         api.services().objects.delete_many(&admission.principal, &bucket, valid, false).await?.into_iter();
     let results = objects.into_iter().zip(deletions).map(|(Version { key, version }, deletion)| {
-        let deleted =
-            deletion.and_then(|_| Ok(decided.next().unwrap_or(Err(Refusal::NoSuchKey)).map_err(Error::Refused)?));
+        let deleted = deletion.and_then(|deletion| {
+            let deleted = decided.next().unwrap_or(Err(Refusal::NoSuchKey)).map_err(Error::Refused)?;
+            Ok(deleted.id_text(deletion.version).filter(|_| deleted.delete_marker))
+        });
         let code = |error: &BucketError| match error.0.status {
             StatusCode::FORBIDDEN => ErrorCode::AccessDenied,
             _ => ErrorCode::InvalidRequest,
         };
         logging::note_deletion(&key, version.as_deref(), deleted.as_ref().err().map(code));
         match deleted {
-            Ok(deleted) => {
-                let mark = deleted.version.filter(|_| deleted.delete_marker);
-                DeletedObject { key, mark: mark.map(|mark| versioning::id_text(mark, deleted.is_null)), error: None }
-            }
+            Ok(mark) => DeletedObject { key, mark, error: None },
             Err(error) => DeletedObject { key, mark: None, error: Some(error.0.message) },
         }
     });
@@ -484,7 +483,7 @@ async fn remove_marks(api: &BucketApi, user: &PageUser, object: ObjectTarget) ->
         return Err(DriveError::conflict("conflict", "the object is not deleted").into());
     }
     let deletion = |mark: &VersionRecord| {
-        let version = if mark.is_null { VersionSelector::Null } else { VersionSelector::Id(mark.version) };
+        let version = if mark.is_null { VersionSelector::Null } else { mark.selector() };
         Ok(Deletion { key: key.clone(), version, condition: WriteCondition::None })
     };
     let mut deletions: Vec<Result<Deletion>> = marks.iter().map(deletion).collect();
@@ -492,7 +491,7 @@ async fn remove_marks(api: &BucketApi, user: &PageUser, object: ObjectTarget) ->
     let deletions = deletions.into_iter().collect::<Result<_>>()?;
     let results = api.services().objects.delete_many(&principal, &bucket, deletions, false).await?;
     for mark in &marks {
-        logging::note_deletion(key.as_str(), Some(&versioning::id_text(mark.version, mark.is_null)), None);
+        logging::note_deletion(key.as_str(), Some(&mark.id_text()), None);
     }
     results.into_iter().try_for_each(|result| result.map(drop)).map_err(|refusal| Error::Refused(refusal).into())
 }

@@ -376,7 +376,7 @@ pub async fn put_object_acl(services: &Services, mut request: Request) -> Result
     if let Some(restricted) = restricted.as_ref().filter(|restricted| restricted.user() == Some(owner)) {
         require_may_open(restricted, &authorize::resolved(restricted, &facts_of(&asked))?, acl.as_ref())?;
     }
-    services.objects.set_acl(&principal, &target, found.version, acl).await?;
+    services.objects.set_acl(&principal, &target, found.selector(), acl).await?;
     Ok(reply::empty(StatusCode::OK))
 }
 

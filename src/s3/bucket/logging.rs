@@ -178,11 +178,7 @@ pub fn note(admission: &Admission, route: &Route) {
 
 /// Notes the object that a copy reads.
 pub fn note_source(admission: &Admission, source: &ObjectTarget, version: VersionSelector, is_for_part: bool) {
-    let version = match version {
-        VersionSelector::Latest => None,
-        VersionSelector::Null => Some("null".to_owned()),
-        VersionSelector::Id(id) => Some(versioning::id_text(id, false)),
-    };
+    let version = versioning::id_text(version);
     note_object(&source.bucket, source.key.as_str(), version.as_deref());
     let operation = || format!("REST.COPY.{}_GET", if is_for_part { "PART" } else { "OBJECT" });
     let Some(logged) = Logged::of(admission, operation) else { return };

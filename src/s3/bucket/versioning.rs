@@ -3,6 +3,7 @@
 use http::StatusCode;
 use onggi_cluster::id::VersionId;
 use onggi_cluster::metadata::bucket::BucketSetting;
+use onggi_cluster::metadata::object::alias::VersionAlias;
 use onggi_cluster::metadata::object::command::VersionSelector;
 
 use crate::bucket;
@@ -36,15 +37,22 @@ pub fn parse_id(text: Option<&str>) -> Result<VersionSelector> {
         None => Ok(VersionSelector::Latest),
         Some("null") => Ok(VersionSelector::Null),
         Some("") => Err(S3Error::invalid_argument("Version id cannot be the empty string", "versionId", "")),
-        Some(text) => match VersionId::parse(text) {
-            Some(version) => Ok(VersionSelector::Id(version)),
-            None => Err(S3Error::invalid_argument("Invalid version id specified", "versionId", text)),
+        Some(text) => match (VersionId::parse(text), VersionAlias::parse(text)) {
+            (Some(version), _) => Ok(VersionSelector::Id(version)),
+            (_, Some(alias)) => Ok(VersionSelector::Alias(alias)),
+            (None, None) => Err(S3Error::invalid_argument("Invalid version id specified", "versionId", text)),
         },
     }
 }
 
-pub fn id_text(version: VersionId, is_null: bool) -> String {
-    if is_null { "null".to_owned() } else { version.to_string() }
+/// The reverse of `parse_id`.
+pub fn id_text(selector: VersionSelector) -> Option<String> {
+    match selector {
+        VersionSelector::Latest => None,
+        VersionSelector::Null => Some("null".to_owned()),
+        VersionSelector::Id(version) => Some(version.to_string()),
+        VersionSelector::Alias(alias) => Some(alias.to_string()),
+    }
 }
 
 #[cfg(test)]
@@ -57,8 +65,9 @@ mod tests {
         let id = VersionId::new(1, 2);
         assert_eq!(parse_id(None).unwrap(), VersionSelector::Latest);
         assert_eq!(parse_id(Some("null")).unwrap(), VersionSelector::Null);
-        assert_eq!(parse_id(Some(&id_text(id, false))).unwrap(), VersionSelector::Id(id));
-        assert_eq!(id_text(id, true), "null");
+        for selector in [VersionSelector::Null, VersionSelector::Id(id), VersionSelector::Alias(VersionAlias(id.0))] {
+            assert_eq!(parse_id(id_text(selector).as_deref()).unwrap(), selector);
+        }
         for bad in ["", "Null", "123", "3HL4kqtJvjVBH40Nrjfkd"] {
             assert_eq!(parse_id(Some(bad)).unwrap_err().code, ErrorCode::InvalidArgument, "{bad}");
         }

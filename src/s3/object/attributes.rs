@@ -149,7 +149,7 @@ pub async fn get_object_attributes(services: &Services, request: Request) -> Res
     let mut reply = reply::xml(document.to_xml());
     reply::insert(reply.headers_mut(), LAST_MODIFIED, timestamp::http_date(found.modified_ms));
     let versioned = found.bucket.versioning != Versioning::Never;
-    write_version(reply.headers_mut(), versioned, found.version, found.is_null);
+    write_version(reply.headers_mut(), versioned, found.id_text());
     Ok(reply)
 }
 

@@ -281,8 +281,7 @@ fn copied(source: &FoundObject, written: &ObjectWritten) -> Reply {
 
 pub(crate) fn write_source_version(reply: &mut Reply, source: &FoundObject) {
     if source.bucket.versioning != Versioning::Never {
-        let version = versioning::id_text(source.version, source.is_null);
-        reply::insert(reply.headers_mut(), COPY_SOURCE_VERSION_ID, version);
+        reply::insert(reply.headers_mut(), COPY_SOURCE_VERSION_ID, source.id_text());
     }
 }
 

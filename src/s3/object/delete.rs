@@ -118,19 +118,16 @@ pub async fn delete_object(services: &Services, request: Request) -> Result<Repl
         services.objects.import_marker(&request.principal, target, origin).await?;
         return Ok(reply::empty(StatusCode::NO_CONTENT));
     }
-    let deletion = Deletion {
-        key: target.key,
-        version: request.version()?,
-        condition: conditional::delete_condition(&request.headers)?,
-    };
+    let version = request.version()?;
+    let deletion = Deletion { key: target.key, version, condition: conditional::delete_condition(&request.headers)? };
     let bypass = object_lock::bypasses_governance(&request.headers)?;
     let mut only = [Ok::<_, S3Error>(deletion)];
     authorize::permitted(services, (&request.principal, request.restricted.as_ref()), &mut only, bypass).await;
     let [deletion] = only;
     let deleted = services.objects.delete(&request.principal, &target.bucket, deletion?, bypass).await?;
     let mut reply = reply::empty(StatusCode::NO_CONTENT);
-    if let Some(version) = deleted.version {
-        reply::insert(reply.headers_mut(), VERSION_ID, versioning::id_text(version, deleted.is_null));
+    if let Some(id) = deleted.id_text(version) {
+        reply::insert(reply.headers_mut(), VERSION_ID, id);
     }
     if deleted.delete_marker {
         reply.headers_mut().insert(DELETE_MARKER, HeaderValue::from_static("true"));
@@ -158,7 +155,7 @@ pub async fn delete_objects(services: &Services, request: Request) -> Result<Rep
         .map(|(deletion, entry)| DeleteReply {
             key: &entry.key,
             version_id: entry.version_id.as_deref(),
-            outcome: deletion.and_then(|_| deleted(decided.next())),
+            outcome: deletion.and_then(|deletion| deleted(&deletion, decided.next())),
         })
         .collect();
     for DeleteReply { key, version_id, outcome } in &replies {
@@ -176,9 +173,9 @@ fn deletion(entry: &DeleteEntry) -> Result<Deletion> {
 }
 
 /// Returns the next result. `decided` has one for each valid deletion, in the same order.
-fn deleted(decided: Option<Result<ObjectDeleted, Refusal>>) -> Result<DeletedObject> {
+fn deleted(deletion: &Deletion, decided: Option<Result<ObjectDeleted, Refusal>>) -> Result<DeletedObject> {
     let deleted = decided.unwrap_or(Err(Refusal::NoSuchKey)).map_err(Error::Refused)?;
-    let version = deleted.version.map(|version| versioning::id_text(version, deleted.is_null));
+    let version = deleted.id_text(deletion.version);
     Ok(DeletedObject {
         delete_marker: deleted.delete_marker,
         delete_marker_version_id: version.filter(|_| deleted.delete_marker),

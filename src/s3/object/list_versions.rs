@@ -120,7 +120,7 @@ fn entry(version: &ListedVersion) -> VersionEntry<'_> {
     };
     VersionEntry {
         key: &version.key,
-        version_id: versioning::id_text(record.version, record.is_null),
+        version_id: record.id_text(),
         is_latest: version.is_latest,
         modified_ms: record.modified_ms,
         object,

@@ -234,7 +234,7 @@ pub async fn complete_multipart_upload(services: &Services, request: Request) ->
     let (services, principal, bucket_url) = (services.clone(), request.principal, request.bucket_url);
     let work = async move {
         let object = target.target.clone();
-        let Written { object: written, expiry, encryption } =
+        let Written { object: written, expiry, encryption, alias } =
             services.multipart.complete(&principal, target, options).await.map_err(encryption::of_copy_or_part)?;
         let path = KeyEncoding::Url.encode(object.key.as_str());
         let document = Completed {
@@ -246,6 +246,7 @@ pub async fn complete_multipart_upload(services: &Services, request: Request) ->
         };
         let mut reply = reply::xml(document.to_xml());
         write_new_version(reply.headers_mut(), &written);
+        origin::write_alias(alias, reply.headers_mut());
         lifecycle::write(expiry.as_ref(), reply.headers_mut());
         encryption::write(&encryption, reply.headers_mut());
         Ok(reply)

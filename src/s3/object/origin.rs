@@ -6,13 +6,15 @@ use std::time::SystemTime;
 use http::HeaderMap;
 use onggi_base::http::timestamp::unix_seconds;
 use onggi_cluster::id::VersionId;
+use onggi_cluster::metadata::object::alias::VersionAlias;
 use onggi_cluster::metadata::object::command::VersionSelector;
-use onggi_cluster::metadata::object::import::Origin;
+use onggi_cluster::metadata::object::import::{Origin, OriginId};
 use onggi_services::access::admission::RestrictedCaller;
 use onggi_services::access::policy::Action;
 
 use crate::authorize;
 use crate::error::{Result, S3Error};
+use crate::reply;
 use crate::request::Request;
 
 /// With this beginning it must be signed, so the holder of a presigned URL cannot add it.
@@ -22,7 +24,12 @@ pub const HEADER: &str = "x-amz-onggi-origin";
 const AHEAD_S_MAX: u64 = 15 * 60;
 
 pub fn to_text(origin: Origin) -> String {
-    format!("{} {}{}", origin.modified_ms, origin.version, if origin.is_null { " null" } else { "" })
+    let Origin { version, modified_ms, id } = origin;
+    match id {
+        OriginId::Own => format!("{modified_ms} {version}"),
+        OriginId::Null => format!("{modified_ms} {version} null"),
+        OriginId::Alias(alias) => format!("{modified_ms} {version} {alias}"),
+    }
 }
 
 pub fn of_request(request: &Request) -> Result<Option<Origin>> {
@@ -36,8 +43,11 @@ pub fn of_request(request: &Request) -> Result<Option<Origin>> {
     if request.headers.keys().any(|name| is_beside(name.as_str())) || request.query.has("versionId") {
         return Err(invalid("An origin cannot be combined with a lock, a condition or a version id."));
     }
-    let origin = parse(text).ok_or_else(|| invalid("An origin is: MILLISECONDS VERSION_ID [null]"))?;
-    if origin.is_null {
+    let origin = parse(text).ok_or_else(|| invalid("An origin is: MILLISECONDS VERSION_ID [null | UUID]"))?;
+    if origin.alias().is_some() && !request.principal.admin {
+        return Err(S3Error::access_denied("Only an administrator may import a version with its id"));
+    }
+    if origin.id == OriginId::Null {
         // It replaces the null version also where every other write adds a version.
         let deletion =
             authorize::of_version([Action::DeleteObjectVersion; 2], &request.object()?.key, VersionSelector::Null);
@@ -46,6 +56,13 @@ pub fn of_request(request: &Request) -> Result<Option<Origin>> {
     match origin.modified_ms.max(origin.version.clock() >> 16) / 1000 > unix_seconds(SystemTime::now()) + AHEAD_S_MAX {
         true => Err(invalid("The version was written in the future.")),
         false => Ok(Some(origin)),
+    }
+}
+
+/// Replaces the id in the response to a write.
+pub fn write_alias(alias: Option<VersionAlias>, headers: &mut HeaderMap) {
+    if let Some(alias) = alias {
+        reply::write_version(headers, true, alias.to_string());
     }
 }
 
@@ -58,7 +75,11 @@ pub fn refuse(headers: &HeaderMap) -> Result<Option<Origin>> {
 }
 
 fn parse(text: &str) -> Option<Origin> {
-    let (text, is_null) = text.strip_suffix(" null").map_or((text, false), |rest| (rest, true));
-    let (modified_ms, version) = text.split_once(' ')?;
-    Some(Origin { version: VersionId::parse(version)?, modified_ms: modified_ms.parse().ok()?, is_null })
+    let (modified_ms, rest) = text.split_once(' ')?;
+    let (version, id) = match rest.split_once(' ') {
+        None => (rest, OriginId::Own),
+        Some((version, "null")) => (version, OriginId::Null),
+        Some((version, alias)) => (version, OriginId::Alias(VersionAlias::parse(alias)?)),
+    };
+    Some(Origin { version: VersionId::parse(version)?, modified_ms: modified_ms.parse().ok()?, id })
 }

@@ -103,7 +103,7 @@ fn write_identity(headers: &mut HeaderMap, found: &FoundObject) {
     reply::insert(headers, ETAG, etag::quoted(&found.object.etag));
     reply::insert(headers, LAST_MODIFIED, timestamp::http_date(found.modified_ms));
     let versioned = found.bucket.versioning != Versioning::Never;
-    write_version(headers, versioned, found.version, found.is_null);
+    write_version(headers, versioned, found.id_text());
 }
 
 /// Returns `None` if no rule replicates the version and it is not a replica itself.

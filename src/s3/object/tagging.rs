@@ -79,7 +79,7 @@ pub async fn get_object_tagging(services: &Services, request: Request) -> Result
     let found = services.objects.find(&request.principal, &request.object()?, request.version()?).await?;
     let mut reply = reply::xml(bucket::tagging(&found.object.tags));
     let versioned = found.bucket.versioning != Versioning::Never;
-    write_version(reply.headers_mut(), versioned, found.version, found.is_null);
+    write_version(reply.headers_mut(), versioned, found.id_text());
     Ok(reply)
 }
 
@@ -94,7 +94,7 @@ pub async fn put_object_tagging(services: &Services, request: Request) -> Result
     let found = services.objects.set_tags(&request.principal, &target, version, tags).await?;
     let mut reply = reply::empty(StatusCode::OK);
     let versioned = found.bucket.versioning != Versioning::Never;
-    write_version(reply.headers_mut(), versioned, found.version, found.is_null);
+    write_version(reply.headers_mut(), versioned, found.id_text());
     Ok(reply)
 }
 
@@ -103,7 +103,7 @@ pub async fn delete_object_tagging(services: &Services, request: Request) -> Res
     let found = services.objects.set_tags(&request.principal, &target, request.version()?, Pairs::new()).await?;
     let mut reply = reply::empty(StatusCode::NO_CONTENT);
     let versioned = found.bucket.versioning != Versioning::Never;
-    write_version(reply.headers_mut(), versioned, found.version, found.is_null);
+    write_version(reply.headers_mut(), versioned, found.id_text());
     Ok(reply)
 }
 

@@ -36,6 +36,7 @@ pub async fn put_object(services: &Services, request: Request) -> Result<Reply> 
     let body = request.body.into_upload(&request.headers)?;
     let written = services.objects.put(&request.principal, target, options, body).await?;
     let mut reply = reply::written(&written.object);
+    origin::write_alias(written.alias, reply.headers_mut());
     lifecycle::write(written.expiry.as_ref(), reply.headers_mut());
     encryption::write(&written.encryption, reply.headers_mut());
     Ok(reply)

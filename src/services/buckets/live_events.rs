@@ -7,9 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use onggi_base::http::etag;
-use onggi_cluster::id::{UserId, VersionId};
+use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::bucket::BucketRecord;
 use onggi_cluster::metadata::notification::{EventKind, names_event};
+use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::outcome::{ObjectDeleted, ObjectWritten};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -101,16 +102,12 @@ impl BucketEvent {
 
     pub(crate) fn of_read(name: &str, owner: UserId, found: &FoundObject) -> Self {
         Self {
-            version: version_text(Some(found.version), found.is_null),
+            version: (!found.is_null).then(|| found.id_text()),
             bytes: Some(found.object.bytes),
             etag: Some(etag::bare(&found.object.etag)),
             ..Self::new(name, owner, &found.bucket.name, found.key.as_str())
         }
     }
-}
-
-fn version_text(version: Option<VersionId>, is_null: bool) -> Option<String> {
-    version.filter(|_| !is_null).map(|version| version.to_string())
 }
 
 impl EventFilter {
@@ -169,25 +166,25 @@ impl LiveEvents {
     ) {
         let Some(key) = key else { return };
         self.add(BucketEvent {
-            version: version_text(Some(written.version), written.is_null),
+            version: (!written.is_null).then(|| written.version.to_string()),
             bytes: Some(written.bytes),
             etag: Some(etag::bare(&written.etag)),
             ..BucketEvent::new(kind.name(), owner, &bucket.name, &key)
         });
     }
 
-    /// `is_named`: the request named a version.
+    /// `asked` is the selector of the delete.
     pub(crate) fn deleted(
         &self,
         (owner, bucket): (UserId, &BucketRecord),
         key: Option<String>,
         deleted: &ObjectDeleted,
-        is_named: bool,
+        asked: VersionSelector,
     ) {
         let Some(key) = key else { return };
-        let is_marker = !is_named && deleted.delete_marker;
+        let is_marker = asked == VersionSelector::Latest && deleted.delete_marker;
         let kind = if is_marker { EventKind::DeleteMarkerCreated } else { EventKind::Delete };
-        let version = version_text(deleted.version, deleted.is_null);
+        let version = deleted.id_text(asked).filter(|_| !deleted.is_null);
         self.add(BucketEvent { version, ..BucketEvent::new(kind.name(), owner, &bucket.name, &key) });
     }
 

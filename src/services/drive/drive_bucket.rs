@@ -137,7 +137,7 @@ impl DriveBucket<'_> {
         }
         match deletion.version {
             VersionSelector::Latest => self.trash(path).await,
-            VersionSelector::Null => Ok(NOTHING_DELETED),
+            VersionSelector::Null | VersionSelector::Alias(_) => Ok(NOTHING_DELETED),
             VersionSelector::Id(version) => self.delete_version(path, version).await,
         }
     }

@@ -56,7 +56,8 @@ pub(crate) fn version(
     selector: VersionSelector,
 ) -> onggi_cluster::Result<Option<(VersionRecord, bool)>> {
     if !is_drive(bucket) {
-        return object::query::version(view, owner, bucket.id, key, selector);
+        let found = object::query::version(view, owner, bucket.id, key, selector)?;
+        return Ok(found.filter(|(record, _)| record.answers_to(selector)));
     }
     let tree = tree_of(owner, bucket);
     match DriveKey::parse(key) {

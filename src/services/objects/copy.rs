@@ -108,7 +108,7 @@ impl ObjectService {
         };
         let written = self.write(owner, change).await?;
         self.live.written(EventKind::Copy, (principal.user, &bucket), watched, &written);
-        Ok(Written { expiry: expiry(&written), object: written, encryption })
+        Ok(Written { expiry: expiry(&written), object: written, encryption, alias: None })
     }
 
     /// Returns the encryption of a copy, and whether it shares the bytes of its source. `may_share`: their records allow it.

@@ -9,6 +9,8 @@ use onggi_cluster::id::{OwnerKey, VersionId};
 use onggi_cluster::metadata::acl::Acl;
 use onggi_cluster::metadata::bucket::BucketRecord;
 use onggi_cluster::metadata::named_key::SealedKey;
+use onggi_cluster::metadata::object::alias::{self, VersionAlias};
+use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::lock::ObjectLock;
 use onggi_cluster::metadata::object::{Content, CustomerKeyCheck, ObjectRecord, StorageClass};
 use onggi_cluster::metadata::replication::ReplicationState;
@@ -35,6 +37,7 @@ pub struct FoundObject {
     pub key: ObjectKey,
     pub version: VersionId,
     pub is_null: bool,
+    pub alias: Option<VersionAlias>,
     pub is_latest: bool,
     pub modified_ms: u64,
     pub replication: ReplicationState,
@@ -56,6 +59,16 @@ pub struct FoundObject {
 }
 
 impl FoundObject {
+    /// Returns the id that clients see.
+    pub fn id_text(&self) -> String {
+        alias::id_text(self.version, self.is_null, self.alias)
+    }
+
+    /// Returns a selector that finds this very version again.
+    pub fn selector(&self) -> VersionSelector {
+        self.alias.map_or(VersionSelector::Id(self.version), VersionSelector::Alias)
+    }
+
     /// Returns whether it is in a bucket of this user.
     pub fn is_of(&self, principal: &Principal) -> bool {
         self.owner == principal.owner_key()
@@ -304,6 +317,7 @@ mod tests {
             key: ObjectKey::parse("k").unwrap(),
             version: VersionId::new(1, 1),
             is_null: false,
+            alias: None,
             is_latest: true,
             modified_ms: 0,
             replication: ReplicationState::None,

@@ -1,6 +1,7 @@
 //! Listing service: pages of keys, versions and uploads. Each page is a consistent snapshot of the bucket.
 //! Owns: who may list. Does not own: the order, common prefixes, where a page ends (cluster's queries).
 
+use onggi_cluster::id::VersionId;
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::query::{ListObjects, ListVersions, ObjectPage, VersionPage, VersionsAfter};
 use onggi_cluster::metadata::upload;
@@ -51,6 +52,11 @@ impl ListingService {
                     Some((key, VersionSelector::Null)) => {
                         let null = bucket_view::version(view, owner, bucket, key, VersionSelector::Null)?;
                         null.map(|(record, _)| record.version)
+                    }
+                    // The place of an alias that was deleted is unknown. Rather repeat versions than skip some.
+                    Some((key, alias @ VersionSelector::Alias(_))) => {
+                        let found = bucket_view::version(view, owner, bucket, key, *alias)?;
+                        Some(found.map_or(VersionId([0xff; 16]), |(record, _)| record.version))
                     }
                 };
                 let after = after.as_ref().map(|(key, _)| VersionsAfter { key: key.clone(), version });

@@ -262,7 +262,9 @@ impl MultipartService {
         self.metadata.require_condition(&options.condition).await?;
         let live = &self.objects.live;
         // A repeated request finds no upload.
-        let watched = live.key_if_watched(&in_bucket.bucket, target.target.key.as_str()).filter(|_| upload.is_some());
+        let is_told = upload.as_ref().is_some_and(|upload| upload.options.origin.is_none());
+        let watched = live.key_if_watched(&in_bucket.bucket, target.target.key.as_str()).filter(|_| is_told);
+        let alias = upload.as_ref().and_then(|upload| upload.options.alias());
         if let (Some(sent), Some(upload)) = (&options.customer_key, &upload) {
             CustomerKey::check(Some(sent), upload.options.customer_key.as_ref())?;
         }
@@ -286,7 +288,7 @@ impl MultipartService {
         if bucket_view::is_drive(&in_bucket.bucket) {
             let (metadata, owner, bucket) = (&self.metadata, in_bucket.owner, &in_bucket.bucket);
             let object = DriveBucket { metadata, principal, owner, bucket }.complete(complete).await?;
-            return Ok(Written { object, expiry: None, encryption });
+            return Ok(Written { object, expiry: None, encryption, alias });
         }
         match self.metadata.commit(in_bucket.owner, OwnerChange::CompleteUpload(complete)).await? {
             Outcome::ObjectWritten(written) => {
@@ -296,7 +298,7 @@ impl MultipartService {
                     watched,
                     &written,
                 );
-                Ok(Written { expiry: expiry(&written), object: written, encryption })
+                Ok(Written { expiry: expiry(&written), object: written, encryption, alias })
             }
             outcome => Err(Error::unexpected(outcome)),
         }

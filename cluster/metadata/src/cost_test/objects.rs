@@ -12,8 +12,9 @@ use crate::lifecycle::{
     self, ExpireVersions, LifecycleFilter, LifecycleRecord, LifecycleRule, NoncurrentExpiration, SetLifecycle,
 };
 use crate::notification::{self, EventKind, NotificationRecord, NotificationRule, SetNotifications, SettleEvents};
+use crate::object::alias::VersionAlias;
 use crate::object::command::{CopyObject, DeleteObject, NewContent, PutObject, VersionSelector, WriteCondition};
-use crate::object::import::Origin;
+use crate::object::import::{Origin, OriginId};
 use crate::object::lock::ObjectLock;
 use crate::object::query::{self, ListVersions};
 use crate::object::{Content, VersionOptions};
@@ -162,7 +163,7 @@ fn writes(bed: &mut Bed) {
     bed.flat(OwnerChange::CopyObjectWith { options: options(), copy });
     bed.flat(OwnerChange::SetObjectAcl { bucket, key: key(), version, acl: None });
     bed.flat(OwnerChange::SetObjectTags { bucket, key: key(), version: VersionSelector::Id(version), tags: any() });
-    let origin = Origin { version: VersionId::new(1, 1), modified_ms: 1, is_null: false };
+    let origin = Origin { version: VersionId::new(1, 1), modified_ms: 1, id: OriginId::Alias(VersionAlias([1; 16])) };
     bed.flat(OwnerChange::ImportMarker { bucket, key: key(), origin });
     let (source, target, source_condition, target_condition) = (key(), "new".to_owned(), always(), always());
     bed.flat(OwnerChange::RenameObject { bucket, source, target, source_condition, target_condition, random: 1 });
@@ -231,6 +232,7 @@ fn replication(bed: &mut Bed) {
     bed.flat(OwnerChange::PutReplica(PutReplica { bucket, replica, content: ReplicaContent::None, quota_bytes: None }));
     let tags = ReplicaTags { clock: 3, tags: any() };
     bed.flat(OwnerChange::SetReplicaTags(SetReplicaTags { bucket, key: key(), version, tags }));
+    bed.flat(OwnerChange::SetReplicaAlias { bucket, key: key(), version, alias: VersionAlias([2; 16]) });
     let rows = replication::query::outbox(&bed.disk, BucketSpace::new(owner(), bucket), destination, None, bed.size);
     let give_up = |(clock, _)| Settled { destination, clock, result: Settlement::GivenUp { reason: any() } };
     let mut settled: Vec<Settled> = rows.unwrap().into_iter().map(give_up).collect();

@@ -74,5 +74,6 @@ fn event(kind: EventKind) -> EventRecord {
         version: Some(version_id()),
         bytes: Some(300),
         etag: Some(ETag { md5: [7; 16], parts: Some(2) }),
+        alias: None,
     }
 }

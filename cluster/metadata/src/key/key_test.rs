@@ -11,6 +11,7 @@ use crate::key::{
     BucketKey, BucketSpace, GroupKey, GroupSpace, Key, OwnerSpace, OwnerTableKey, Referent, ReplicationKey, SystemKey,
     SystemSpace, TreeKey, TreeSpace, parse,
 };
+use crate::object::alias::VersionAlias;
 use crate::replication::DestinationId;
 use crate::tree::twins::SideEntry;
 
@@ -21,7 +22,7 @@ fn bucket() -> BucketSpace {
 /// A key of each row of the table: its bytes, and what they mean.
 fn samples() -> Vec<(Vec<u8>, Key)> {
     let owner = OwnerKey(0x0102_0304_0506_0708);
-    let (upload, version) = (UploadId([7; 16]), VersionId::new(3, 4));
+    let (upload, version, alias) = (UploadId([7; 16]), VersionId::new(3, 4), VersionAlias([5; 16]));
     let blob = Referent::Blob(BlobId::new(owner, 5, 6));
     let key = "a\0b".to_owned();
     let text = |text: &str| text.to_owned();
@@ -63,6 +64,7 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         (bucket().version(&key, version), of_bucket(BucketKey::Version { key: key.clone(), version })),
         (bucket().null_version(&key), of_bucket(BucketKey::NullVersion { key: key.clone() })),
         (bucket().latest_marker(&key), of_bucket(BucketKey::LatestMarker { key: key.clone() })),
+        (bucket().alias(&key, alias), of_bucket(BucketKey::Alias { key: key.clone(), alias })),
         (bucket().upload(&key, upload), of_bucket(BucketKey::Upload { key: key.clone(), upload })),
         (bucket().part(upload, 10_000), of_bucket(BucketKey::Part { upload, number: 10_000 })),
         (bucket().manifest(upload), of_bucket(BucketKey::Manifest { upload })),

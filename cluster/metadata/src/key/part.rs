@@ -10,6 +10,7 @@ use crate::id::{
     BlobId, BucketId, EntryId, GrantId, GroupId, LinkId, NodeId, OwnerKey, TokenId, UploadId, UserId, VersionId,
     VolumeId,
 };
+use crate::object::alias::VersionAlias;
 use crate::replication::DestinationId;
 use crate::tree::twins::{Side, SideEntry};
 
@@ -65,6 +66,7 @@ fixed_length! {
     EntryId: id => id.0.to_be_bytes(), bytes => EntryId(u64::from_be_bytes(bytes));
     GrantId: id => id.0.to_be_bytes(), bytes => GrantId(u64::from_be_bytes(bytes));
     VersionId: id => id.0, bytes => VersionId(bytes);
+    VersionAlias: alias => alias.0, bytes => VersionAlias(bytes);
     UploadId: id => id.0, bytes => UploadId(bytes);
     TokenId: id => id.0, bytes => TokenId(bytes);
     LinkId: id => id.0, bytes => LinkId(bytes);

@@ -7,6 +7,7 @@ use crate::id::{
     BucketId, ClusterId, DiskId, EntryId, GrantId, GroupId, LinkId, NodeId, TokenId, UploadId, UserId, VersionId,
     VolumeId,
 };
+use crate::object::alias::VersionAlias;
 use crate::replication::DestinationId;
 use crate::tree::twins::{OtherDriveId, SideEntry};
 use crate::view::KeyRange;
@@ -161,6 +162,8 @@ keys! {
         /// The id of the latest version, if that is a delete marker and newer versions were removed. A scan from the
         /// newest end of `version` would pass the tombstones of all of them.
         0x23 latest_marker = LatestMarker { key: String };
+        /// The id of the version that has this alias.
+        0x24 alias = Alias { key: Escaped, alias: VersionAlias };
         0x30 upload = Upload { key: Escaped, upload: UploadId },
             /// The uploads of one key, oldest first.
             uploads_of(key: Escaped);

@@ -70,7 +70,7 @@ fn expire_version(
     let delete = DeleteObject {
         key: key.to_owned(),
         // With versioning, the object stays behind a delete marker.
-        version: if is_latest_object { VersionSelector::Latest } else { VersionSelector::Id(version) },
+        version: if is_latest_object { VersionSelector::Latest } else { record.selector() },
         condition: WriteCondition::None,
         random: random_of(bucket.draft.request),
     };

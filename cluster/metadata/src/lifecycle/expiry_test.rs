@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use expect_test::{Expect, expect};
+use onggi_storage_engine::format::Level;
 use proptest::prelude::*;
 
 use crate::bucket::{BucketSetting, Versioning};
@@ -12,7 +13,9 @@ use crate::lifecycle::{
     DAY_MS, Expiration, ExpireVersions, LifecycleFilter, LifecycleRecord, LifecycleRule, NoncurrentExpiration,
     SetLifecycle, query,
 };
+use crate::object::alias::VersionAlias;
 use crate::object::command::{DeleteObject, VersionSelector, WriteCondition};
+use crate::object::import::{Origin, OriginId};
 use crate::object::query::{ListVersions, ListedVersion};
 use crate::object::{self, VersionKind};
 use crate::outcome::{Outcome, Refusal};
@@ -109,6 +112,18 @@ fn rule(expiration: Option<Expiration>, noncurrent: Option<NoncurrentExpiration>
         noncurrent,
         upload_days: None,
     }
+}
+
+#[test]
+fn a_version_with_an_alias_expires_too() {
+    let mut bucket = Bucket::new(Versioning::Enabled);
+    bucket.0.level = Level::NEWEST;
+    let origin = Origin { version: VersionId::new(1, 1), modified_ms: 1, id: OriginId::Alias(VersionAlias([1; 16])) };
+    bucket.0.commit(OwnerChange::ImportMarker { bucket: BUCKET, key: "k".to_owned(), origin });
+    bucket.set_rules(vec![rule(Some(Expiration::Days(1)), None)]);
+    bucket.wait(3);
+    let expired = bucket.expired(2);
+    assert_eq!((bucket.expire(expired), bucket.versions().len()), (vec![true], 0));
 }
 
 #[test]

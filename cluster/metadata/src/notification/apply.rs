@@ -91,6 +91,7 @@ impl BucketDraft<'_, '_> {
                 version: record.filter(|record| !record.is_null).map(|record| record.version),
                 bytes: object.map(|object| object.bytes),
                 etag: object.map(|object| object.etag),
+                alias: record.and_then(|record| record.options.alias()),
             };
             let clock = self.draft.next_clock();
             self.draft.put(space.event(target, clock), &event);

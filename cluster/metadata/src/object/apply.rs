@@ -102,7 +102,7 @@ pub(crate) fn delete_object(
     }
     match delete.version {
         VersionSelector::Latest => Ok(Ok(bucket.delete_latest(&delete.key, delete.random)?)),
-        VersionSelector::Null | VersionSelector::Id(_) => {
+        VersionSelector::Null | VersionSelector::Id(_) | VersionSelector::Alias(_) => {
             bucket.remove_version(&delete.key, delete.version, bypass_governance)
         }
     }

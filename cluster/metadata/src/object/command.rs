@@ -6,6 +6,7 @@ use onggi_storage_engine::format::{Decoder, Encoder};
 
 use crate::field::Field;
 use crate::id::{BlobId, BucketId, NodeId, UploadId, VersionId};
+use crate::object::alias::VersionAlias;
 use crate::object::lock::ObjectLock;
 use crate::object::{Checksum, Content, ETag, ObjectHeaders, Pairs};
 
@@ -122,6 +123,9 @@ pub enum VersionSelector {
     Null,
     #[tag(2)]
     Id(VersionId),
+    /// From level 3 on.
+    #[tag(3)]
+    Alias(VersionAlias),
 }
 
 /// Decided in `apply`, always against the latest version of the key, also when a delete names a version

@@ -8,6 +8,7 @@ use crate::bucket::draft::BucketDraft;
 use crate::field::Field;
 use crate::id::{BucketId, OwnerKey, VersionId};
 use crate::notification::NotificationRecord;
+use crate::object::alias::VersionAlias;
 use crate::object::command::VersionSelector;
 use crate::object::lock::ObjectLock;
 use crate::object::{VersionKind, VersionOptions, VersionRecord, query};
@@ -21,7 +22,26 @@ pub struct Origin {
     /// Orders the versions of a key. The service has checked that its clock is not ahead.
     pub version: VersionId,
     pub modified_ms: u64,
-    pub is_null: bool,
+    pub id: OriginId,
+}
+
+/// The id that clients see. The first two have the bytes of a `bool`, which level 2 has in this place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub enum OriginId {
+    #[tag(1)]
+    Null,
+    /// `Origin::version`.
+    #[tag(0)]
+    Own,
+    /// From level 3 on.
+    #[tag(2)]
+    Alias(VersionAlias),
+}
+
+impl Origin {
+    pub fn alias(self) -> Option<VersionAlias> {
+        if let OriginId::Alias(alias) = self.id { Some(alias) } else { None }
+    }
 }
 
 pub(crate) fn import_marker(
@@ -41,18 +61,23 @@ pub(crate) fn import_marker(
 }
 
 impl BucketDraft<'_, '_> {
-    /// Refused with `PreconditionFailed` if the version is here already, or a later null version.
+    /// Refused with `PreconditionFailed` if the version or its alias is here already, or a later null version.
     pub(crate) fn import(
         &mut self,
         key: &str,
         kind: VersionKind,
-        options: VersionOptions,
-        Origin { version, modified_ms, is_null }: Origin,
+        mut options: VersionOptions,
+        origin: Origin,
     ) -> Decision<VersionRecord> {
-        let is_null = is_null || self.record.versioning == Versioning::Never;
+        let Origin { version, modified_ms, id } = origin;
+        let is_null = id == OriginId::Null || self.record.versioning == Versioning::Never;
+        if is_null && origin.alias().is_some() {
+            return Err(Refusal::NotVersioned.into());
+        }
         let find = |selector| query::version(self.draft.view(), self.space.owner, self.space.bucket, key, selector);
         let null = if is_null { find(VersionSelector::Null)? } else { None };
         if find(VersionSelector::Id(version))?.is_some()
+            || origin.alias().map(VersionSelector::Alias).map(find).transpose()?.flatten().is_some()
             || null.as_ref().is_some_and(|(null, _)| null.modified_ms > modified_ms)
         {
             return Err(Refusal::PreconditionFailed.into());
@@ -60,6 +85,10 @@ impl BucketDraft<'_, '_> {
         if null.is_some() {
             self.notifications = NotificationRecord::default();
             self.remove_version(key, VersionSelector::Null, false)??;
+        }
+        if let Some(alias) = origin.alias() {
+            options.origin = Some(origin);
+            self.draft.put(self.space.alias(key, alias), &version);
         }
         self.draft.has_seen(version.clock());
         let (replication, lock) = (Replication::default(), ObjectLock::NONE);

@@ -15,7 +15,8 @@ use crate::view::{Cursor, KeyRange, MetadataView, record};
 
 // Versions of one key: the latest, the null one, or a named one.
 
-/// The selected version and whether it is the latest. The latest may be a delete marker.
+/// The selected version and whether it is the latest. The latest may be a delete marker. For a client, also ask
+/// `VersionRecord::answers_to`.
 pub fn version(
     view: &dyn MetadataView,
     owner: OwnerKey,
@@ -32,6 +33,12 @@ pub fn version(
         (VersionSelector::Id(id), Some(object)) if object.version == id => return Ok(Some((object, true))),
         (VersionSelector::Null, object) => record(view, &space.null_version(key))?.map(|id| (id, object.is_some())),
         (VersionSelector::Id(id), object) => Some((id, object.is_some())),
+        (VersionSelector::Alias(alias), Some(object)) if object.options.alias() == Some(alias) => {
+            return Ok(Some((object, true)));
+        }
+        (VersionSelector::Alias(alias), object) => {
+            record(view, &space.alias(key, alias))?.map(|id| (id, object.is_some()))
+        }
     };
     let Some((id, has_object)) = other else {
         return Ok(None);

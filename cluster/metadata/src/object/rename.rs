@@ -18,7 +18,7 @@ use crate::notification::EventKind;
 use crate::object::command::WriteCondition;
 use crate::object::lock::ObjectLock;
 use crate::object::versions::{Access, written};
-use crate::object::{RenameRecord, VersionKind, apply, references};
+use crate::object::{RenameRecord, VersionKind, VersionOptions, apply, references};
 use crate::outcome::{Outcome, Refusal};
 use crate::view::{KeyRange, first_keys};
 
@@ -59,7 +59,7 @@ pub(crate) fn rename_object(
 
     let lock = bucket.new_lock(ObjectLock::NONE)?;
     references::name_again(bucket.draft, owner, &object.content)?;
-    let access = Access { lock, options: source.options };
+    let access = Access { lock, options: VersionOptions { origin: None, ..source.options } };
     let written = bucket.write(EventKind::Copy, rename.target, object, access, rename.random)?;
     bucket.delete_latest(rename.source, rename.random)?;
     bucket.close(None)?;

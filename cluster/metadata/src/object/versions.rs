@@ -123,7 +123,8 @@ impl BucketDraft<'_, '_> {
         bypass_governance: bool,
     ) -> Result<Result<ObjectDeleted, Refusal>> {
         let (owner, bucket) = (self.space.owner, self.space.bucket);
-        let Some((record, was_latest)) = query::version(self.draft.view(), owner, bucket, key, selector)? else {
+        let found = query::version(self.draft.view(), owner, bucket, key, selector)?;
+        let Some((record, was_latest)) = found.filter(|(record, _)| record.answers_to(selector)) else {
             return Ok(Ok(ObjectDeleted { version: None, is_null: false, delete_marker: false }));
         };
         if let Err(refusal) = lock::check_removal(&record.lock, bypass_governance, self.draft.earliest_ms) {
@@ -135,6 +136,9 @@ impl BucketDraft<'_, '_> {
             self.change.objects -= 1;
         } else {
             self.delete_other(key, &record);
+        }
+        if let Some(alias) = record.options.alias() {
+            self.draft.delete(self.space.alias(key, alias));
         }
         self.discard(&record)?;
         self.remember_removed(&record)?;

@@ -4,6 +4,7 @@
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BucketId, OwnerKey, VersionId};
 use crate::named_key::SealedKey;
+use crate::object::alias::VersionAlias;
 use crate::object::command::VersionSelector;
 use crate::object::{self, Content, VersionKind};
 use crate::replication::{OutboxRecord, Replica, ReplicaObject, ReplicaTags};
@@ -29,6 +30,7 @@ pub struct SourceVersion {
     pub parts: Vec<PartRecord>,
     /// Set if the content is encrypted under a named key.
     pub sealed_key: Option<SealedKey>,
+    pub alias: Option<VersionAlias>,
 }
 
 impl Source {
@@ -47,6 +49,7 @@ impl Source {
         let Some((version, _)) = found else {
             return Ok(None);
         };
+        let alias = version.options.alias();
         let (object, content) = match version.kind {
             VersionKind::DeleteMarker => (None, Content::Empty),
             VersionKind::Object(object) => {
@@ -68,7 +71,7 @@ impl Source {
             object,
         };
         let (parts, sealed_key) = (parts(view, owner, &content)?, version.options.sealed_key);
-        Ok(Some(Self::Version(SourceVersion { replica, content, parts, sealed_key })))
+        Ok(Some(Self::Version(SourceVersion { replica, content, parts, sealed_key, alias })))
     }
 }
 

@@ -74,6 +74,8 @@ type DeliveryResults = Vec<(u64, DeliveryResult)>;
 impl Delivery<'_> {
     /// Versions without a result were not tried, or their result is unknown. They stay in the outbox.
     pub async fn deliver(&self, sources: Vec<(u64, Source)>) -> DeliveryResults {
+        let aliases: HashMap<u64, SentVersion> =
+            sources.iter().filter_map(|(clock, source)| Some((*clock, alias_of(source)?))).collect();
         let is_here = self.destination.region.is_empty();
         let (found, sources) = if is_here { (Vec::new(), sources) } else { self.find(sources).await };
         let (calls, at_once) = match is_here {
@@ -85,7 +87,37 @@ impl Delivery<'_> {
         };
         let outcomes: Vec<DeliveryResults> = run_concurrently(calls, at_once, is_refused).await;
         let found = found.into_iter().map(|clock| (clock, DeliveryResult::Delivered));
-        outcomes.into_iter().flatten().chain(found).collect()
+        let mut results: DeliveryResults = outcomes.into_iter().flatten().chain(found).collect();
+        for batch in results.chunks_mut(BATCH_VERSIONS_MAX) {
+            self.send_aliases(batch, &aliases).await;
+        }
+        results
+    }
+
+    /// An imported version is delivered only when its copy has its alias, too.
+    async fn send_aliases(&self, results: &mut [(u64, DeliveryResult)], aliases: &HashMap<u64, SentVersion>) {
+        let (mut waiting, mut versions) = (Vec::new(), Vec::new());
+        for (clock, result) in results {
+            if let Some(alias) = aliases.get(&*clock)
+                && *result == DeliveryResult::Delivered
+            {
+                versions.push(alias.clone());
+                waiting.push(result);
+            }
+        }
+        if versions.is_empty() {
+            return;
+        }
+        let put = PutVersions { target: self.target(), versions };
+        let failures = match self.call::<VersionsPut>(RegionMethod::PutVersions, put.to_bytes()).await {
+            Ok(answer) => answer.failures,
+            Err(error) => vec![Some(error.to_string()); waiting.len()],
+        };
+        for (result, failure) in waiting.into_iter().zip(failures) {
+            if let Some(why) = failure {
+                *result = DeliveryResult::Failed(format!("it has arrived, but not its imported id: {why}"));
+            }
+        }
     }
 
     /// A copy within the cluster refers to the same bytes. If they are plain and the destination encrypts, they are
@@ -229,6 +261,11 @@ impl Delivery<'_> {
             Err(fault) => Box::pin(futures::stream::iter([Err(fault.into_error(ErrorKind::NotFound))])),
         }
     }
+}
+
+fn alias_of(source: &Source) -> Option<SentVersion> {
+    let Source::Version(SourceVersion { replica, alias: Some(alias), .. }) = source else { return None };
+    Some(SentVersion::Alias { key: replica.key.clone(), version: replica.version, alias: *alias })
 }
 
 /// Returns whether some bytes of the version are stored without encryption.

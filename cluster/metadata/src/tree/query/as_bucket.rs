@@ -67,7 +67,7 @@ pub fn version(
     };
     let id = at.entry.id;
     match selector {
-        VersionSelector::Null => Ok(None),
+        VersionSelector::Null | VersionSelector::Alias(_) => Ok(None),
         VersionSelector::Latest => Ok(Some((latest(id, file, at.trashed.as_ref()), true))),
         VersionSelector::Id(version) => {
             let latest = latest(id, file, at.trashed.as_ref());
