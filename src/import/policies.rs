@@ -1,11 +1,12 @@
 //! MinIO's policies as managed policies, stored as `mc admin policy create` stores them.
-//! Invariant: a policy that has the name here is used only if it allows no more and denies no less.
+//! Invariant: a policy that has the name here is used only if it allows no more and denies no less. A built-in one that
+//! nobody has changed here gives way to MinIO's redefinition.
 
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, bail};
 use onggi_client::store::{Call, Store, has_code};
-use onggi_minio_data::policy::{list, shown, stored};
+use onggi_minio_data::policy::{built_in, list, shown, stored};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
@@ -15,7 +16,8 @@ use crate::users::found;
 #[derive(Debug, PartialEq)]
 enum Standing {
     Same,
-    /// An earlier release has imported it, without the statements about administration, and with narrower denials.
+    /// An earlier release has imported it, without the statements about administration, and with narrower denials. Or it
+    /// is a built-in one that MinIO has redefined.
     Outdated,
     Other,
 }
@@ -30,7 +32,7 @@ pub async fn import(to: &Store, name: &str, arn: &str, document: &str) -> Result
     let id = found(&versions, ["GetPolicyResult", "Policy", "DefaultVersionId"])?;
     let here = to.document(Call::iam("GetPolicyVersion", &[("PolicyArn", arn), ("VersionId", id)])).await?;
     let here = found(&here, ["GetPolicyVersionResult", "PolicyVersion", "Document"])?;
-    match compare(&percent_decode_str(here).decode_utf8()?, document)? {
+    match standing(name, &percent_decode_str(here).decode_utf8()?, document)? {
         Standing::Same => Ok(()),
         Standing::Outdated => {
             let fields = [("PolicyArn", arn), ("PolicyDocument", document), ("SetAsDefault", "true")];
@@ -38,6 +40,30 @@ pub async fn import(to: &Store, name: &str, arn: &str, document: &str) -> Result
         }
         Standing::Other => bail!("it says something else here"),
     }
+}
+
+/// Returns whether `document` says something else than the built-in policy of this name, or there is none.
+pub fn is_own(name: &str, document: &str) -> Result<bool> {
+    let Some(built_in) = stored_built_in(name) else { return Ok(true) };
+    let (usual, wanted) = (rules_in(&built_in)?, rules_in(document)?);
+    // The actions of administration differ between MinIO's releases.
+    let varies = usual.iter().any(|rule| rule.is_of_admin);
+    Ok(if varies { compare(&built_in, document)? != Standing::Same } else { usual != wanted })
+}
+
+fn stored_built_in(name: &str) -> Option<String> {
+    stored(&built_in(name)?)
+}
+
+fn standing(name: &str, here: &str, wanted: &str) -> Result<Standing> {
+    match stored_built_in(name) {
+        Some(built_in) if rules_in(&built_in)? == rules_in(here)? && is_own(name, wanted)? => Ok(Standing::Outdated),
+        _ => compare(here, wanted),
+    }
+}
+
+fn rules_in(document: &str) -> Result<BTreeSet<Rule>> {
+    Ok(rules(&serde_json::from_str::<Value>(document)?))
 }
 
 fn compare(here: &str, wanted: &str) -> Result<Standing> {
@@ -49,7 +75,7 @@ fn compare(here: &str, wanted: &str) -> Result<Standing> {
         standing = shown(&stored(&standing).unwrap_or_default());
     }
     let written = shown(wanted);
-    let (here, wanted) = (rules(&standing), rules(&serde_json::from_str::<Value>(wanted)?));
+    let (here, wanted) = (rules(&standing), rules_in(wanted)?);
     Ok(if !here.is_subset(&wanted) {
         Standing::Other
     } else if is_of_earlier_release && rules(&written).difference(&here).all(|rule| rule.is_of_admin) {
@@ -113,7 +139,7 @@ mod tests {
     use onggi_minio_data::policy::{built_in, stored};
     use serde_json::{Value, json};
 
-    use super::{Standing, compare};
+    use super::{Standing, compare, is_own, standing, stored_built_in};
 
     fn of(effect: &str, actions: &[&str]) -> Value {
         json!({ "Effect": effect, "Action": actions, "Resource": ["arn:aws:s3:::jars/*"] })
@@ -144,6 +170,16 @@ mod tests {
         for denied in ["admin:CreateUser", "s3:PutObject"] {
             assert_eq!(compare(&plain, &as_stored(&[read.clone(), of("Deny", &[denied])])).unwrap(), Standing::Other);
         }
+    }
+
+    #[test]
+    fn a_redefinition_replaces_a_built_in_policy_that_nobody_has_changed() {
+        let (usual, narrow) = (stored_built_in("readwrite").unwrap(), as_stored(&[of("Allow", &["s3:*"])]));
+        let changed = as_stored(&[of("Allow", &["s3:GetObject"])]);
+        assert!(is_own("readwrite", &narrow).unwrap() && !is_own("readwrite", &usual).unwrap());
+        let standings = [&usual, &narrow, &changed].map(|here| standing("readwrite", here, &narrow).unwrap());
+        assert_eq!(standings, [Standing::Outdated, Standing::Same, Standing::Other]);
+        assert_eq!(standing("potters", &usual, &narrow).unwrap(), Standing::Other);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use onggi_base::percent::segment;
 use onggi_client::https::AdminClient;
 use onggi_client::store::{Call, Store, has_code};
 use onggi_minio_data::Iam;
-use onggi_minio_data::policy::{BUILT_IN, stored};
+use onggi_minio_data::policy::stored;
 use onggi_s3::xml::reader::Element;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -232,7 +232,10 @@ impl Users<'_> {
         for (name, policy) in &self.export.policies {
             let name = name.as_str();
             let is_used = used.contains(name);
-            let Some(document) = stored(policy).filter(|_| is_used || !BUILT_IN.contains(&name)) else { continue };
+            let Some(document) = stored(policy) else { continue };
+            if !is_used && !policies::is_own(name, &document)? {
+                continue;
+            }
             let arn = format!("{}:policy/{name}", self.owner.arn);
             let outcome = policies::import(self.import.to, name, &arn, &document).await;
             if is_used {
