@@ -1,5 +1,6 @@
 //! Two clusters in one process, and a link between them that is cut, loses answers, and interrupts bodies.
 
+mod imported;
 mod turns;
 mod what_comes;
 

@@ -1,0 +1,26 @@
+//! An imported version has the same id in all regions.
+
+use onggi_metadata::id::VersionId;
+use onggi_metadata::object::alias::VersionAlias;
+use onggi_metadata::object::import::{Origin, OriginId};
+use onggi_storage_engine::format::Level;
+
+use crate::region_test::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_alias_follows_its_version() {
+    let (here, there_region) = (Region::new().await, Region::new().await);
+    let deadline = Instant::now() + PATIENCE;
+    while [&here, &there_region].iter().any(|region| region.cluster.metadata().level() < Level(3)) {
+        assert!(Instant::now() < deadline, "the level is not raised");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    here.replicate(there(), Wire::to(&there_region, false)).await;
+    let alias = VersionAlias([1; 16]);
+    let origin = Origin { version: VersionId::new(1, 1), modified_ms: 1, id: OriginId::Alias(alias) };
+    here.change(OwnerChange::ImportMarker { bucket: BUCKET, key: "k".to_owned(), origin }).await;
+    here.wait_until_sent().await;
+    assert_eq!(there_region.versions(BUCKET).await[0].record.options.alias(), Some(alias));
+    here.stop().await;
+    there_region.stop().await;
+}
