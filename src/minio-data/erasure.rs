@@ -1,17 +1,25 @@
 //! The stored bytes of a part, from its shards on the disks of a set.
 //! Each block is cut into data shards, and parity shards are added. A file has one shard of each block, after its checksum.
+//! Before 2019, it had one checksum, which is in the metadata.
 //! Invariant: no shard is used before its checksum is verified.
 
+use std::collections::BTreeMap;
 use std::fs::File;
+use std::io::{self, BufRead, BufReader};
 use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use anyhow::ensure;
+use anyhow::{Result, ensure};
+use blake2::{Blake2b512, Digest};
 use highway::{HighwayHash, HighwayHasher, Key};
+use ring::digest::{Context, SHA256};
 
 use crate::stream::{Stream, blocks};
 use crate::version::Part;
 
+/// MinIO's blocks have 1 MiB, and had 10 MiB.
+const BLOCK_BYTES_MAX: u64 = 16 << 20;
 const CHECKSUM_BYTES: usize = 32;
 /// The same for every MinIO.
 const CHECKSUM_KEY: Key =
@@ -30,6 +38,15 @@ pub enum Place {
     Inline(PathBuf, u64),
     /// In a folder with a file for each part.
     Parts(PathBuf),
+    /// The same, with the checksums of the parts that have one for the whole file.
+    Legacy(PathBuf, Arc<BTreeMap<u64, (Algorithm, Vec<u8>)>>),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Algorithm {
+    Blake2b,
+    Highway,
+    Sha256,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -37,6 +54,16 @@ pub struct Shards {
     code: Code,
     /// By the number of the shard, so that data shards are tried first.
     places: Vec<(u8, Place)>,
+}
+
+impl Code {
+    /// Returns the code, and the number of a disk's shard. MinIO's `index` counts from 1.
+    pub fn with_shard([data, parity, block_bytes, index]: [u64; 4]) -> Result<(Self, u8)> {
+        let (data, parity, index) = (u8::try_from(data)?, u8::try_from(parity)?, u8::try_from(index)?);
+        let is_sound = data > 0 && data.checked_add(parity).is_some_and(|all| (1..=all).contains(&index));
+        ensure!(is_sound && (1..=BLOCK_BYTES_MAX).contains(&block_bytes), "its erasure code is impossible");
+        Ok((Self { data, parity, block_bytes }, index - 1))
+    }
 }
 
 impl Shards {
@@ -48,18 +75,19 @@ impl Shards {
     /// Leaves out the first `skipped` bytes.
     pub fn read(&self, part: Part, skipped: u64) -> Stream {
         let (Code { data, block_bytes, .. }, mut at) = (self.code, skipped);
-        let places = self.places.clone();
+        let mut places: Vec<_> =
+            self.places.iter().map(|(number, place)| (*number, place.clone(), None::<bool>)).collect();
         blocks(move || {
             if at >= part.stored_bytes {
                 return Ok(None);
             }
             let (block, within) = (at / block_bytes, at % block_bytes);
             let bytes = block_bytes.min(part.stored_bytes - (at - within));
-            let offset = block.saturating_mul(block_bytes.div_ceil(data.into()) + CHECKSUM_BYTES as u64);
+            let (step, length) = (block_bytes.div_ceil(data.into()), bytes.div_ceil(data.into()) as usize);
             let mut shards: Vec<(u8, Vec<u8>)> = Vec::new();
-            for (number, place) in &places {
-                if shards.len() < usize::from(data) && shards.last().is_none_or(|(last, _)| last != number) {
-                    let shard = read_shard(place, part.number, offset, bytes.div_ceil(data.into()) as usize);
+            for (number, place, is_intact) in &mut places {
+                if shards.len() < usize::from(data) && shards.last().is_none_or(|(last, _)| *last != *number) {
+                    let shard = read_shard(place, part.number, (block, step), length, is_intact);
                     shards.extend(shard.map(|shard| (*number, shard)));
                 }
             }
@@ -78,16 +106,58 @@ impl Shards {
 }
 
 /// `None`: it is missing or damaged. The file is opened for each block, so that many readers need few descriptors.
-fn read_shard(place: &Place, part: u64, offset: u64, bytes: usize) -> Option<Vec<u8>> {
+///
+/// `step`: the bytes of a full block's shard. `is_intact` remembers whether a file with one checksum was verified.
+fn read_shard(
+    place: &Place,
+    part: u64,
+    (block, step): (u64, u64),
+    bytes: usize,
+    is_intact: &mut Option<bool>,
+) -> Option<Vec<u8>> {
+    if let Place::Legacy(folder, checksums) = place
+        && let Some((algorithm, expected)) = checksums.get(&part)
+    {
+        let (path, mut read) = (folder.join(format!("part.{part}")), vec![0; bytes]);
+        let verify = || checksum_of(&path, *algorithm).is_ok_and(|checksum| checksum == *expected);
+        if !*is_intact.get_or_insert_with(verify) {
+            return None;
+        }
+        File::open(&path).ok()?.read_exact_at(&mut read, block.checked_mul(step)?).ok()?;
+        return Some(read);
+    }
+    let offset = block.checked_mul(step + CHECKSUM_BYTES as u64)?;
     let (file, start) = match place {
         Place::Inline(path, start) => (File::open(path), *start),
-        Place::Parts(folder) => (File::open(folder.join(format!("part.{part}"))), 0),
+        Place::Parts(folder) | Place::Legacy(folder, _) => (File::open(folder.join(format!("part.{part}"))), 0),
     };
     let mut read = vec![0; CHECKSUM_BYTES + bytes];
     file.ok()?.read_exact_at(&mut read, start.checked_add(offset)?).ok()?;
     let checksum = HighwayHasher::new(CHECKSUM_KEY).hash256(&read[CHECKSUM_BYTES..]).map(u64::to_le_bytes);
     let is_intact = read.drain(..CHECKSUM_BYTES).as_slice() == checksum.as_flattened();
     is_intact.then_some(read)
+}
+
+fn checksum_of(path: &Path, algorithm: Algorithm) -> io::Result<Vec<u8>> {
+    let mut file = BufReader::with_capacity(256 << 10, File::open(path)?);
+    let (mut blake, mut highway, mut sha) =
+        (Blake2b512::new(), HighwayHasher::new(CHECKSUM_KEY), Context::new(&SHA256));
+    loop {
+        let bytes = file.fill_buf()?;
+        match algorithm {
+            _ if bytes.is_empty() => break,
+            Algorithm::Blake2b => blake.update(bytes),
+            Algorithm::Highway => highway.append(bytes),
+            Algorithm::Sha256 => sha.update(bytes),
+        }
+        let length = bytes.len();
+        file.consume(length);
+    }
+    Ok(match algorithm {
+        Algorithm::Blake2b => blake.finalize().to_vec(),
+        Algorithm::Highway => highway.finalize256().map(u64::to_le_bytes).concat(),
+        Algorithm::Sha256 => sha.finish().as_ref().to_vec(),
+    })
 }
 
 /// Returns the data shards in a row, from as many different shards of any kind.

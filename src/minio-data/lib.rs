@@ -19,6 +19,7 @@ mod stream;
 mod tests;
 mod version;
 mod walk;
+mod xl_json;
 mod xl_meta;
 
 use std::collections::BTreeSet;

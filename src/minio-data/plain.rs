@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::disks::{SYSTEM, read_json, unless_absent};
-use crate::version::{Fields, Location, NULL, Part, Stored, Verdict};
+use crate::version::{Fields, Location, NULL, Part, Stored, Verdict, stored_bytes};
 
 const ETAG_OF_NOTHING: &str = "d41d8cd98f00b204e9800998ecf8427e";
 
@@ -49,7 +49,7 @@ pub fn find(root: &Path, bucket: &str, key: &str) -> Result<Option<Stored>> {
     };
     let mut parts: Vec<_> = notes["parts"].as_array().into_iter().flatten().filter_map(part).collect();
     // Another program may have written the file since.
-    if parts.iter().try_fold(0_u64, |sum, part| sum.checked_add(part.stored_bytes)) != Some(bytes) {
+    if stored_bytes(&parts) != Some(bytes) {
         parts = vec![Part { number: 1, stored_bytes: bytes, bytes: None }];
     }
     let modified = file.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -55,7 +55,6 @@ fn decide(Write { modified_ns, id, kind }: Write, votes: Votes, width: usize, un
             (Verdict::Unreadable(format!("only {holders} disks have it, and it needs {to_read}")), Vec::new())
         }
         Kind::Marker => (Verdict::Marker, Vec::new()),
-        Kind::Legacy => (Verdict::Unreadable("it has the format of before 2020: import it over S3".into()), Vec::new()),
         Kind::Object { code, parts, .. } => (Verdict::At(Location::Shards(Shards::new(code, votes.shards))), parts),
     };
     Some(Stored { id, modified_ns, fields, parts, verdict })

@@ -109,6 +109,24 @@ fn it_reads_what_minio_served_from_half_of_the_disks() {
 }
 
 #[test]
+fn it_reads_the_layout_of_before_2020() {
+    let disks = Disks::of(include_bytes!("fixtures/legacy.zip"));
+    fs::rename(disks.path("d1/jars/streaming/xl.json"), disks.path("d1/jars/streaming/xl.meta")).unwrap();
+    // Some releases move the parts when they take a version over.
+    fs::create_dir(disks.path("d1/jars/under-large/legacy")).unwrap();
+    fs::rename(disks.path("d1/jars/under-large/part.1"), disks.path("d1/jars/under-large/legacy/part.1")).unwrap();
+    for half in ALL.chunks(2) {
+        assert_eq!(contents(&disks.open(half)), disks.served());
+    }
+    assert_eq!(disks.open(&ALL).keys("jars").count(), 6, "no part is taken for a stray file");
+    for key in ["blake2b", "highway", "sha256", "streaming"] {
+        flip(&disks.path(&format!("d1/jars/{key}/part.1")), 100);
+        assert!(why_not(&disks.open(&ALL[..2]), key).contains("part 1 is damaged"), "{key}");
+    }
+    assert_eq!(contents(&disks.open(&ALL[..3])), disks.served());
+}
+
+#[test]
 fn any_two_shards_give_the_object_and_its_ranges() {
     let disks = Disks::of(RELEASES[0]);
     let expected: Vec<u8> = (1_048_000..1_049_000_u32).map(|at| (at % 251) as u8).collect();

@@ -48,6 +48,11 @@ pub struct Part {
     pub bytes: Option<u64>,
 }
 
+/// `None`: more than a number holds.
+pub fn stored_bytes(parts: &[Part]) -> Option<u64> {
+    parts.iter().try_fold(0_u64, |sum, part| sum.checked_add(part.stored_bytes))
+}
+
 #[derive(Clone, Debug, PartialEq)]
 pub enum Location {
     Shards(Shards),

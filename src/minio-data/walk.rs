@@ -107,7 +107,9 @@ impl Walk {
     fn has_parts(&self, prefix: &str) -> bool {
         self.layout.sets.iter().flat_map(|set| &set.disks).any(|disk| {
             let folder = disk.root.join(&self.top).join(prefix);
-            folder.with_file_name("xl.meta").is_file() || folder.join("xl.json").is_file()
+            [folder.with_file_name("xl.meta"), folder.join("xl.json"), folder.join("xl.meta")]
+                .iter()
+                .any(|file| file.is_file())
         })
     }
 

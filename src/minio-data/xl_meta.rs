@@ -12,13 +12,12 @@ use rmpv::Value;
 
 use crate::disks::unless_absent;
 use crate::erasure::{Code, Place};
-use crate::version::{Fields, NULL, Part};
+use crate::version::{Fields, NULL, Part, stored_bytes};
+use crate::xl_json;
 
 const VERSIONS_BYTES_MAX: u64 = 64 << 20;
 /// Of MessagePack values. A level counts several times.
 const DEPTH_MAX: usize = 32;
-/// MinIO's blocks have 1 MiB, and had 10 MiB.
-const BLOCK_BYTES_MAX: u64 = 16 << 20;
 
 /// What all disks that have the same write agree on.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,13 +30,7 @@ pub struct Write {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     Marker,
-    Object {
-        folder: String,
-        code: Code,
-        parts: Vec<Part>,
-    },
-    /// It was taken over from an `xl.json`.
-    Legacy,
+    Object { folder: String, code: Code, parts: Vec<Part> },
 }
 
 pub struct Record {
@@ -52,8 +45,9 @@ pub struct Record {
 pub fn read(folder: &Path) -> Result<Option<Vec<Record>>> {
     let path = folder.join("xl.meta");
     let Some(file) = unless_absent(path.metadata())? else {
-        ensure!(!folder.join("xl.json").is_file(), "it has the format of before 2020 (xl.json): import it over S3");
-        return Ok(None);
+        let old = folder.join("xl.json");
+        let read = || xl_json::read(&old, folder).map(|record| vec![record]).context("its xl.json cannot be read");
+        return old.is_file().then(read).transpose();
     };
     // A key may end with this name.
     if file.is_dir() {
@@ -71,6 +65,7 @@ fn parse(file: &mut BufReader<File>, folder: &Path, path: &Path) -> Result<Vec<R
     let minor = match &head {
         b"XL2 1   " => 0,
         [b'X', b'L', b'2', b' ', 1, 0, minor @ 1..=3, 0] => *minor,
+        [b'{', ..] => return Ok(vec![xl_json::read(path, folder)?]),
         _ => bail!("its format is unknown"),
     };
     let length = if minor == 0 { VERSIONS_BYTES_MAX } else { read_bin_len(file)?.into() };
@@ -91,13 +86,18 @@ fn parse(file: &mut BufReader<File>, folder: &Path, path: &Path) -> Result<Vec<R
     let rest = &mut bytes.as_slice();
     if minor < 3 {
         let all = value(rest)?;
-        return all["Versions"].as_array().into_iter().flatten().map(|version| record(version, place)).collect();
+        return all["Versions"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(|version| record(version, folder, place))
+            .collect();
     }
     let [_header_format, format, count]: [u64; 3] = [read_int(rest)?, read_int(rest)?, read_int(rest)?];
     ensure!(format <= 3, "its format is unknown");
     let next = |_| {
         let (_summary, version) = (value(rest)?, value(rest)?);
-        record(&value(&mut version.as_slice().context("a version is missing")?)?, place)
+        record(&value(&mut version.as_slice().context("a version is missing")?)?, folder, place)
     };
     (0..count).map(next).collect()
 }
@@ -125,14 +125,11 @@ pub fn value(bytes: &mut &[u8]) -> Result<Value> {
     Ok(rmpv::decode::read_value_with_max_depth(bytes, DEPTH_MAX)?)
 }
 
-fn record(version: &Value, place: impl Fn(&str, &str) -> Place) -> Result<Record> {
+fn record(version: &Value, folder: &Path, place: impl Fn(&str, &str) -> Place) -> Result<Record> {
     let (of, is_object) = match version["Type"].as_u64() {
         Some(1) => (&version["V2Obj"], true),
         Some(2) => (&version["DelObj"], false),
-        Some(3) => {
-            let write = Write { modified_ns: 0, id: NULL.to_owned(), kind: Kind::Legacy };
-            return Ok(Record { write, fields: Fields::new(), shard: None });
-        }
+        Some(3) => return xl_json::taken_over(&version["V1Obj"], folder),
         _ => bail!("a version is of an unknown kind"),
     };
     let number = |name: &str| of[name].as_u64().with_context(|| format!("a version has no {name}"));
@@ -146,21 +143,17 @@ fn record(version: &Value, place: impl Fn(&str, &str) -> Place) -> Result<Record
         return Ok(Record { write: Write { modified_ns, id, kind: Kind::Marker }, fields, shard: None });
     }
     ensure!((number("EcAlgo")?, number("CSumAlgo")?) == (1, 1), "its erasure code or checksum is unknown");
-    let (data, parity): (u8, u8) = (number("EcM")?.try_into()?, number("EcN")?.try_into()?);
-    let (block_bytes, index) = (number("EcBSize")?, u8::try_from(number("EcIndex")?)?);
-    let is_sound = data > 0 && data.checked_add(parity).is_some_and(|all| (1..=all).contains(&index));
-    ensure!(is_sound && (1..=BLOCK_BYTES_MAX).contains(&block_bytes), "its erasure code is impossible");
+    let (code, shard) = Code::with_shard([number("EcM")?, number("EcN")?, number("EcBSize")?, number("EcIndex")?])?;
     let part = |(at, number): (usize, &Value)| {
         let stored_bytes = of["PartSizes"][at].as_u64()?;
         Some(Part { number: number.as_u64()?, stored_bytes, bytes: of["PartASizes"][at].as_u64() })
     };
     let parts: Option<Vec<_>> = of["PartNums"].as_array().into_iter().flatten().enumerate().map(part).collect();
     let parts = parts.context("a part has no size")?;
-    let stored_bytes = parts.iter().try_fold(0_u64, |sum, part| sum.checked_add(part.stored_bytes));
-    ensure!(stored_bytes == Some(number("Size")?), "its parts do not add up to its size");
+    ensure!(stored_bytes(&parts) == Some(number("Size")?), "its parts do not add up to its size");
     let folder = uuid(&of["DDir"])?;
-    let shard = Some((index - 1, place(&id, &folder)));
-    let kind = Kind::Object { folder, code: Code { data, parity, block_bytes }, parts };
+    let shard = Some((shard, place(&id, &folder)));
+    let kind = Kind::Object { folder, code, parts };
     Ok(Record { write: Write { modified_ns, id, kind }, fields, shard })
 }
 

@@ -1,0 +1,123 @@
+//! `xl.json`: what one disk knew of an object before 2020, when there were no versions. Later releases rename the file to
+//! `xl.meta`, and take it over into MessagePack when the key gets a version.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context, Result, bail, ensure};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use crate::disks::read_json;
+use crate::erasure::{Algorithm, Code, Place};
+use crate::version::{Fields, NULL, Part, stored_bytes};
+use crate::xl_meta::{Kind, Record, Write};
+
+const CODE: &str = "klauspost/reedsolomon/vandermonde";
+/// The parts may have been moved into this folder.
+const MOVED: &str = "legacy";
+/// By their numbers in MessagePack, from 1. `None`: each block has its checksum, as today.
+const ALGORITHMS: [(&str, Option<Algorithm>); 4] = [
+    ("sha256", Some(Algorithm::Sha256)),
+    ("highwayhash256", Some(Algorithm::Highway)),
+    ("highwayhash256S", None),
+    ("blake2b", Some(Algorithm::Blake2b)),
+];
+
+/// What both forms say.
+struct Legacy {
+    modified_ns: u64,
+    bytes: u64,
+    /// As for `Code::with_shard`.
+    code: [u64; 4],
+    fields: Fields,
+    parts: Vec<Part>,
+    /// By the number of the part.
+    checksums: Vec<(u64, Option<Algorithm>, Vec<u8>)>,
+}
+
+/// `folder` is that of the key.
+pub fn read(path: &Path, folder: &Path) -> Result<Record> {
+    let json = read_json(path)?.context("it is empty")?;
+    ensure!(json["erasure"]["algorithm"] == CODE, "its erasure code is unknown");
+    of_json(&json).context("it has an unknown form")?.record(folder)
+}
+
+/// `object` is an entry of an `xl.meta`.
+pub fn taken_over(object: &rmpv::Value, folder: &Path) -> Result<Record> {
+    ensure!(object["Erasure"]["Algorithm"].as_str() == Some(CODE), "its erasure code is unknown");
+    of_message_pack(object).context("a version of before 2020 has an unknown form")?.record(folder)
+}
+
+fn of_json(json: &serde_json::Value) -> Option<Legacy> {
+    use serde_json::Value;
+    let erasure = &json["erasure"];
+    let modified = OffsetDateTime::parse(json["stat"]["modTime"].as_str()?, &Rfc3339).ok()?;
+    let number = |name: &str| erasure[name].as_u64();
+    let field = |(name, value): (&String, &Value)| Some((name.to_ascii_lowercase(), value.as_str()?.into()));
+    let part = |of: &Value| new_part(of["number"].as_u64(), of["size"].as_u64(), of["actualSize"].as_u64());
+    let checksum = |of: &Value| {
+        let (_, algorithm) = ALGORITHMS.into_iter().find(|(name, _)| of["algorithm"] == *name)?;
+        let part: u64 = of["name"].as_str()?.strip_prefix("part.")?.parse().ok()?;
+        Some((part, algorithm, hex::decode(of["hash"].as_str().unwrap_or("")).ok()?))
+    };
+    Some(Legacy {
+        modified_ns: modified.unix_timestamp_nanos().try_into().unwrap_or(0),
+        bytes: json["stat"]["size"].as_u64()?,
+        code: [number("data")?, number("parity")?, number("blockSize")?, number("index")?],
+        fields: json["meta"].as_object().into_iter().flatten().filter_map(field).collect(),
+        parts: json["parts"].as_array().into_iter().flatten().map(part).collect::<Option<_>>()?,
+        checksums: erasure["checksum"].as_array().into_iter().flatten().filter_map(checksum).collect(),
+    })
+}
+
+fn of_message_pack(object: &rmpv::Value) -> Option<Legacy> {
+    use rmpv::Value;
+    let erasure = &object["Erasure"];
+    // Seconds in 8 bytes, and nanoseconds in 4.
+    let (seconds, nanoseconds) = object["Stat"]["ModTime"].as_ext()?.1.split_first_chunk::<8>()?;
+    let seconds = u64::try_from(i64::from_be_bytes(*seconds)).unwrap_or(0);
+    let nanoseconds = u32::from_be_bytes(nanoseconds.try_into().ok()?);
+    let number = |name: &str| erasure[name].as_u64();
+    let field =
+        |(name, value): &(Value, Value)| Some((name.as_str()?.to_ascii_lowercase(), value.as_slice()?.to_vec()));
+    // Older releases have the long names.
+    let either = |of: &Value, short: &str, long: &str| of[short].as_u64().or_else(|| of[long].as_u64());
+    let part =
+        |of: &Value| new_part(either(of, "n", "Number"), either(of, "s", "Size"), either(of, "as", "ActualSize"));
+    let checksum = |of: &Value| {
+        let (_, algorithm) = ALGORITHMS.get(usize::try_from(of["Algorithm"].as_u64()?).ok()?.checked_sub(1)?)?;
+        Some((of["PartNumber"].as_u64()?, *algorithm, of["Hash"].as_slice().unwrap_or_default().to_vec()))
+    };
+    Some(Legacy {
+        modified_ns: seconds.saturating_mul(1_000_000_000).saturating_add(nanoseconds.into()),
+        bytes: object["Stat"]["Size"].as_u64()?,
+        code: [number("DataBlocks")?, number("ParityBlocks")?, number("BlockSize")?, number("Index")?],
+        fields: object["Meta"].as_map().into_iter().flatten().filter_map(field).collect(),
+        parts: object["Parts"].as_array().into_iter().flatten().map(part).collect::<Option<_>>()?,
+        checksums: erasure["Checksums"].as_array().into_iter().flatten().filter_map(checksum).collect(),
+    })
+}
+
+/// A size before compression that is missing in one form is 0 in the other.
+fn new_part(number: Option<u64>, stored_bytes: Option<u64>, bytes: Option<u64>) -> Option<Part> {
+    Some(Part { number: number?, stored_bytes: stored_bytes?, bytes: bytes.filter(|bytes| *bytes > 0) })
+}
+
+impl Legacy {
+    fn record(self, folder: &Path) -> Result<Record> {
+        let Self { modified_ns, bytes, code, fields, parts, checksums } = self;
+        let (code, shard) = Code::with_shard(code)?;
+        ensure!(stored_bytes(&parts) == Some(bytes), "its parts do not add up to its size");
+        let known: BTreeMap<_, _> = checksums.into_iter().map(|(part, kind, sum)| (part, (kind, sum))).collect();
+        if let Some(part) = parts.iter().find(|part| part.stored_bytes > 0 && !known.contains_key(&part.number)) {
+            bail!("part {} has no checksum of a known kind", part.number);
+        }
+        let of_files = known.into_iter().filter_map(|(part, (kind, sum))| Some((part, (kind?, sum)))).collect();
+        let has_stayed = parts.iter().any(|part| folder.join(format!("part.{}", part.number)).is_file());
+        let place = Place::Legacy(if has_stayed { folder.to_owned() } else { folder.join(MOVED) }, Arc::new(of_files));
+        let kind = Kind::Object { folder: MOVED.to_owned(), code, parts };
+        Ok(Record { write: Write { modified_ns, id: NULL.to_owned(), kind }, fields, shard: Some((shard, place)) })
+    }
+}
