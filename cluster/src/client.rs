@@ -109,12 +109,12 @@ impl MetadataClient {
     }
 
     /// Runs `query` on a state that contains every change acknowledged before the call, by any node. `query` may run
-    /// twice: first on what is in memory, and if that is not enough, on a thread that may wait for the disk or another
-    /// node.
+    /// several times: first on what is in memory, then on a thread that may wait for the disk or another node, and on
+    /// another replica if that one stops answering.
     pub async fn read<T, Q>(&self, route: Route, query: Q) -> Result<T>
     where
         T: Send + 'static,
-        Q: Fn(&dyn MetadataView) -> Result<T> + Send + 'static,
+        Q: Fn(&dyn MetadataView) -> Result<T> + Send + Sync + 'static,
     {
         reader::unboxed(self.inner.reader.read(route, reader::boxed(query)).await)
     }
@@ -124,7 +124,7 @@ impl MetadataClient {
     pub async fn read_own_copy<T, Q>(&self, query: Q) -> Result<T>
     where
         T: Send + 'static,
-        Q: Fn(&dyn MetadataView) -> Result<T> + Send + 'static,
+        Q: Fn(&dyn MetadataView) -> Result<T> + Send + Sync + 'static,
     {
         reader::unboxed(self.inner.reader.own_copy()?.answer(reader::boxed(query)).await)
     }

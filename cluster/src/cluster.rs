@@ -115,6 +115,11 @@ impl Cluster {
         node == self.inner.node || self.inner.peers.is_up(node)
     }
 
+    /// Whether the disk of `node`, which may be this node, hangs or is much slower than others, and is avoided.
+    pub fn is_slow(&self, node: NodeId) -> bool {
+        self.inner.peers.is_slow(node)
+    }
+
     /// Whether this node reaches a majority of the system group's voters. Without it, a node can answer almost nothing,
     /// even if it still knows a leader, because every request looks up its user in this group.
     pub fn reaches_majority(&self) -> bool {

@@ -46,6 +46,7 @@ pub use blob_changes::{BlobChanges, BlobQueues};
 pub use counters::{RepairStatus, ReplicationStatus};
 pub use disks::conditions::{Condition, Conditions, Device};
 pub use disks::free_space::{DiskSpace, DiskSpaces, Incoming};
+pub use disks::latency::LatencyMonitor;
 pub use disks::volume_sizes::VolumeSizes;
 pub use encryption::{DataKey, EncryptionOptions};
 pub use erasure::Code;

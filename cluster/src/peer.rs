@@ -17,6 +17,7 @@ mod limits;
 mod mesh;
 mod neighbours;
 mod server;
+mod slow_disks;
 mod tls;
 
 use std::sync::Arc;
@@ -38,6 +39,7 @@ pub use mesh::{Mesh, MeshOptions};
 pub use neighbours::Alone;
 pub use neighbours::Neighbours;
 pub use server::LocalNodes;
+pub use slow_disks::SlowDisks;
 pub use tls::explain;
 
 /// The pieces are concatenated on the wire, without copying them.
@@ -79,6 +81,12 @@ pub trait Transport: Send + Sync + 'static {
 
     /// Whether `node` is probably reachable, judging by recent messages from it.
     fn is_up(&self, node: NodeId) -> bool;
+
+    /// Whether the disk of `node`, which may be this node, hangs or is much slower than others. Use it only if no other
+    /// will do.
+    fn is_slow(&self, _node: NodeId) -> bool {
+        false
+    }
 
     /// Returns why a node that is not up does not answer.
     fn trouble(&self, _node: NodeId) -> Option<String> {

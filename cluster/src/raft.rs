@@ -18,6 +18,7 @@ mod network;
 mod options;
 mod peer_service;
 mod promise;
+mod slow_disk;
 mod snapshot;
 mod snapshot_file;
 mod snapshot_install;
@@ -48,6 +49,8 @@ mod idle_test;
 mod lost_log_test;
 #[cfg(test)]
 mod nodes_test;
+#[cfg(test)]
+mod slow_disk_test;
 #[cfg(test)]
 mod suite_test;
 #[cfg(test)]

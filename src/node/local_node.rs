@@ -349,6 +349,10 @@ impl LocalNode {
         self.cluster.engine().disk().poison().wait().await;
     }
 
+    pub fn is_slow(&self) -> bool {
+        self.cluster.is_slow(self.number())
+    }
+
     pub fn takes_objects(&self) -> bool {
         self.cluster.engine().disk().health().status().takes_objects
     }

@@ -1,6 +1,6 @@
 //! The nodes of this process in the order of their start, and the directories that are not in use.
-//! Owns: which node handles a request. Any of them can, so one is preferred whose disk works and has free space.
-//! A fast disk comes first, because reads wait for the replicas of the node that handles them.
+//! Owns: which node handles a request. Any of them can, so one is preferred whose disk works, answers in time and has
+//! free space. An SSD comes first, because reads wait for the replicas of the node that handles them.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -64,11 +64,12 @@ impl Roster {
         let works = |node: &&Arc<LocalNode>| node.is_in_use() && node.failure().is_none();
         let mut working = inner.nodes.iter().filter(works);
         let mut whole = working.clone().filter(|node| node.has_place() && node.has_whole_database());
-        let usual = whole.clone().find(|node| node.takes_objects());
+        let mut prompt = whole.clone().filter(|node| !node.is_slow());
+        let usual = prompt.clone().find(|node| node.takes_objects());
         // Most stores have no fast disks, and need not look at each node.
         let has_fast = usual.is_some_and(|node| !node.cluster.placement().roles.is_empty());
-        let fast = has_fast.then(|| whole.clone().find(|node| node.cluster.is_fast() && node.takes_objects()));
-        let best = fast.flatten().or(usual).or_else(|| whole.next());
+        let fast = has_fast.then(|| prompt.clone().find(|node| node.cluster.is_fast() && node.takes_objects()));
+        let best = fast.flatten().or(usual).or_else(|| prompt.next()).or_else(|| whole.next());
         let best = best.or_else(|| working.clone().find(|node| node.has_place())).or_else(|| working.next());
         best.or_else(|| inner.nodes.iter().find(|node| node.is_in_use())).or(inner.nodes.first()).cloned()
     }

@@ -276,6 +276,7 @@ impl System for HostSystem {
                 .chain(idle_host(&cluster_safety))
                 .chain(few_fast_disks(&cluster_safety))
                 .chain(nodes.iter().filter_map(|node| full_fast_disk(node)))
+                .chain(self.roster.serving().into_iter().flat_map(|serving| slow_disks(&serving, &nodes)))
                 .chain(nodes.iter().filter_map(|node| crowded_out(node)))
                 .chain(devices::warnings(nodes.iter().map(|node| (node.data_dir.as_path(), node.cluster.device()))))
                 .collect(),
@@ -436,6 +437,20 @@ fn full_fast_disk(node: &LocalNode) -> Option<String> {
     let needed_mib = node.cluster.placement().disk_kinds.get(&node.number())?.free_bytes_needed? >> 20;
     let disk = node.data_dir.display();
     Some(format!("the fast disk of {disk} has filled up: groups avoid it until {needed_mib} MiB are free for objects"))
+}
+
+/// Returns a sentence for each slow disk of the cluster. `here`: the nodes of this process.
+fn slow_disks(seen_by: &LocalNode, here: &[Arc<LocalNode>]) -> Vec<String> {
+    let placement = seen_by.cluster.placement();
+    let slow = placement.nodes.keys().filter(|node| seen_by.cluster.is_slow(**node));
+    let sentence = |slow: &NodeId| {
+        let disk = match here.iter().find(|node| node.number() == *slow) {
+            Some(node) => format!("{} (node {})", node.data_dir.display(), slow.0),
+            None => format!("of node {}", slow.0),
+        };
+        format!("the disk {disk} is slow or hangs, and is avoided until it recovers: check the disk and its cable")
+    };
+    slow.map(sentence).collect()
 }
 
 /// The store's own data does not take a disk so far.

@@ -80,7 +80,7 @@ impl DriveService {
     async fn read_within<T, Q>(&self, actor: &Actor, query: Q) -> Result<T>
     where
         T: Send + 'static,
-        Q: Fn(&dyn MetadataView, &Reach) -> onggi_cluster::Result<T> + Clone + Send + 'static,
+        Q: Fn(&dyn MetadataView, &Reach) -> onggi_cluster::Result<T> + Clone + Send + Sync + 'static,
     {
         let Some(member) = actor.member.clone() else {
             return self.read(actor, move |view, tree| query(view, &Reach::own(tree))).await;
@@ -98,7 +98,7 @@ impl DriveService {
     async fn read<T, Q>(&self, actor: &Actor, query: Q) -> Result<T>
     where
         T: Send + 'static,
-        Q: Fn(&dyn MetadataView, TreeSpace) -> onggi_cluster::Result<T> + Clone + Send + 'static,
+        Q: Fn(&dyn MetadataView, TreeSpace) -> onggi_cluster::Result<T> + Clone + Send + Sync + 'static,
     {
         if actor.member.is_some() {
             return Err(Error::Refused(Refusal::RoleForbids));
@@ -113,7 +113,7 @@ impl DriveService {
     async fn read_existing<T, Q>(&self, actor: &Actor, query: Q) -> Result<Option<T>>
     where
         T: Send + 'static,
-        Q: Fn(&dyn MetadataView, TreeSpace) -> onggi_cluster::Result<T> + Send + 'static,
+        Q: Fn(&dyn MetadataView, TreeSpace) -> onggi_cluster::Result<T> + Send + Sync + 'static,
     {
         let (owner, names) = (actor.principal.owner_key(), bucket_names(&actor.principal));
         self.metadata

@@ -131,7 +131,7 @@ impl MetadataAccess {
     pub async fn read_bucket<T, Q>(&self, principal: &Principal, name: &BucketName, query: Q) -> Result<InBucket<T>>
     where
         T: Send + 'static,
-        Q: Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> onggi_cluster::Result<T> + Send + 'static,
+        Q: Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> onggi_cluster::Result<T> + Send + Sync + 'static,
     {
         authorize(principal, principal.user)?;
         self.read_bucket_for_object(principal, name, query).await
@@ -146,7 +146,7 @@ impl MetadataAccess {
     ) -> Result<InBucket<T>>
     where
         T: Send + 'static,
-        Q: Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> onggi_cluster::Result<T> + Send + 'static,
+        Q: Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> onggi_cluster::Result<T> + Send + Sync + 'static,
     {
         match self.read_bucket_of(principal.owner_key(), name, query).await {
             Err(Error::Refused(Refusal::NoSuchBucket)) => {
@@ -169,7 +169,7 @@ impl MetadataAccess {
     pub async fn read_bucket_of<T, Q>(&self, owner: OwnerKey, name: &BucketName, query: Q) -> Result<InBucket<T>>
     where
         T: Send + 'static,
-        Q: Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> onggi_cluster::Result<T> + Send + 'static,
+        Q: Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> onggi_cluster::Result<T> + Send + Sync + 'static,
     {
         let name = name.as_str().to_owned();
         let in_bucket = self
@@ -232,7 +232,7 @@ impl MetadataAccess {
     pub async fn read_owner<T, Q>(&self, owner: OwnerKey, query: Q) -> Result<T>
     where
         T: Send + 'static,
-        Q: Fn(&dyn MetadataView) -> onggi_cluster::Result<T> + Send + 'static,
+        Q: Fn(&dyn MetadataView) -> onggi_cluster::Result<T> + Send + Sync + 'static,
     {
         let _step = access::step("read metadata");
         Ok(self.client.read(Route::Owner(owner), query).await?)
@@ -246,7 +246,7 @@ impl MetadataAccess {
     pub async fn read_system<T, Q>(&self, query: Q) -> Result<T>
     where
         T: Send + 'static,
-        Q: Fn(&dyn MetadataView) -> onggi_cluster::Result<T> + Send + 'static,
+        Q: Fn(&dyn MetadataView) -> onggi_cluster::Result<T> + Send + Sync + 'static,
     {
         let _step = access::step("read accounts");
         Ok(self.client.read(Route::System, query).await?)
@@ -256,7 +256,7 @@ impl MetadataAccess {
     pub async fn read_system_as_known_here<T, Q>(&self, query: Q) -> Result<T>
     where
         T: Send + 'static,
-        Q: Fn(&dyn MetadataView) -> onggi_cluster::Result<T> + Send + 'static,
+        Q: Fn(&dyn MetadataView) -> onggi_cluster::Result<T> + Send + Sync + 'static,
     {
         Ok(self.client.read_own_copy(query).await?)
     }

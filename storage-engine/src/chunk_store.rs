@@ -142,7 +142,11 @@ impl ChunkStore {
             },
             caching => caching,
         };
-        self.blocking(move |store| store.read_with(chunk, range, caching)).await
+        self.blocking(move |store| {
+            let _reading = store.poison.reading();
+            store.read_with(chunk, range, caching)
+        })
+        .await
     }
 
     /// Like `read`, but from `start` to the end of the chunk, and past the page cache: repairs read each chunk once.

@@ -1,5 +1,6 @@
 //! A disk: one data directory, with its identity, the lock that reserves it for one process, and its health.
 
+mod calls;
 mod health;
 mod kind;
 
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use crate::env::{Environment, OpenMode, ProcessLock};
 use crate::error::{Context, Error, ErrorKind, Result};
 
+pub use calls::{Activity, Pending};
 pub use health::Poison;
 pub use health::{Health, HealthStatus, Reserve, WriteFor};
 pub use kind::rotates;

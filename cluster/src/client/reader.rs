@@ -2,6 +2,7 @@
 //! Owns: asking the leader which state that is, waiting until this node has it, or reading it on another node.
 
 use std::any::Any;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -23,12 +24,20 @@ use crate::store_view::{InMemoryView, StoreView};
 /// A leader that has lost its majority does not answer.
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(1);
 
+/// How often a query that waits for this node's disk checks whether that is slow.
+const SLOW_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How often a query begins again because its replica has stopped answering.
+const RESTARTS_MAX: u32 = 2;
+
 /// Queries and their answers are boxed, so that reading is compiled once, and not for each of hundreds of queries.
-pub(crate) type Query = Box<dyn Fn(&dyn MetadataView) -> Result<Answer> + Send>;
+pub(crate) type Query = Arc<dyn Fn(&dyn MetadataView) -> Result<Answer> + Send + Sync>;
 pub(crate) type Answer = Box<dyn Any + Send>;
 
-pub(crate) fn boxed<T: Send + 'static>(query: impl Fn(&dyn MetadataView) -> Result<T> + Send + 'static) -> Query {
-    Box::new(move |view| Ok(Box::new(query(view)?)))
+pub(crate) fn boxed<T: Send + 'static>(
+    query: impl Fn(&dyn MetadataView) -> Result<T> + Send + Sync + 'static,
+) -> Query {
+    Arc::new(move |view| Ok(Box::new(query(view)?)))
 }
 
 pub(crate) fn unboxed<T: 'static>(answer: Result<Answer>) -> Result<T> {
@@ -50,7 +59,7 @@ impl CurrentView {
     pub async fn answer(self, query: Query) -> Result<Answer> {
         let view = match self {
             Self::Remote(view) => Self::Remote(view),
-            Self::Here(view) => match InMemoryView::new(view).answer(&query) {
+            Self::Here(view) => match InMemoryView::new(view).answer(&*query) {
                 Ok(answer) => return answer,
                 Err(view) => Self::Here(view),
             },
@@ -82,7 +91,36 @@ impl Reader {
 
     #[inline(never)]
     pub fn read(&self, route: Route, query: Query) -> BoxFuture<'_, Result<Answer>> {
-        Box::pin(async move { self.view(route).await?.answer(query).await })
+        Box::pin(async move {
+            let mut restarts = 0;
+            loop {
+                let view = self.view(route).await?;
+                let (is_here, may_restart) = (matches!(view, CurrentView::Here(_)), restarts < RESTARTS_MAX);
+                restarts += 1;
+                let answer = tokio::select! {
+                    biased;
+                    answer = view.answer(query.clone()) => answer,
+                    () = self.until_aside(route), if is_here && may_restart => continue,
+                };
+                match answer {
+                    Err(error) if error.kind() == ErrorKind::Unavailable && !is_here && may_restart => {}
+                    answer => return answer,
+                }
+            }
+        })
+    }
+
+    /// Returns when this node's replica leaves reads to the others. Run it beside a read of that replica.
+    async fn until_aside(&self, route: Route) {
+        let group = match route {
+            Route::System => GroupId::SYSTEM,
+            Route::Owner(owner) => self.routing.placement.group_of(owner),
+        };
+        tokio::time::sleep(SLOW_CHECK_INTERVAL).await;
+        let _reading = self.routing.groups.system().reading();
+        while !self.routing.local_group(group).is_ok_and(|here| here.stands_aside()) {
+            tokio::time::sleep(SLOW_CHECK_INTERVAL).await;
+        }
     }
 
     pub async fn view(&self, route: Route) -> Result<CurrentView> {

@@ -84,9 +84,10 @@ impl Routing {
         known.or_else(|| {
             let placement = self.placement.now();
             let voters = placement.voters(group);
-            // Those that seem to be up come first.
+            // Those that seem to be up and fast come first.
+            let is_fast = |voter: NodeId| self.is_up(voter) && !self.peers.is_slow(voter);
             let (up, down): (Vec<NodeId>, Vec<NodeId>) =
-                voters.iter().filter(|voter| takes_part(**voter)).partition(|voter| self.is_up(**voter));
+                voters.iter().filter(|voter| takes_part(**voter)).partition(|voter| is_fast(**voter));
             let order = [up, down].concat();
             (!order.is_empty()).then(|| order[attempt as usize % order.len()])
         })

@@ -102,6 +102,7 @@ impl MetadataService {
     async fn get(self: Arc<Self>, payload: Bytes) -> Result<Payload> {
         let GetRequest { view, key } = Record::from_bytes(&payload)?;
         let view = self.views.get(view)?;
+        let _reading = self.routing.groups.system().reading();
         let value = blocking::run("read metadata", move || view.get(&key)).await?;
         Ok(vec![GetAnswer { value: value.map(Vec::from) }.to_bytes()])
     }
@@ -109,6 +110,7 @@ impl MetadataService {
     async fn scan(self: Arc<Self>, payload: Bytes) -> Result<Payload> {
         let request: ScanRequest = Record::from_bytes(&payload)?;
         let view = self.views.get(request.view)?;
+        let _reading = self.routing.groups.system().reading();
         let answer = blocking::run("read metadata", move || page(&*view, &request, PAGE_BYTES)).await?;
         Ok(vec![answer.to_bytes()])
     }
@@ -120,8 +122,8 @@ impl MetadataService {
     }
 
     fn group(&self, group: GroupId) -> Result<Arc<Group>> {
-        let here = self.routing.local_group(group);
-        here.map_err(|_| Error::new(ErrorKind::NotFound, format!("group {} is not on this node", group.0)))
+        let here = self.routing.local_group(group).ok().filter(|here| !here.stands_aside());
+        here.ok_or_else(|| Error::new(ErrorKind::NotFound, format!("group {} is not on this node", group.0)))
     }
 }
 

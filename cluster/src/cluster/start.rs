@@ -21,7 +21,8 @@ use crate::cluster::options::{self, ClusterNetwork, ClusterOptions};
 use crate::cluster::start::background::CurrentGroupStates;
 use crate::data::encryption::Encryption;
 use crate::data::{
-    BlobQueues, DataNode, DataNodeOptions, DataOptions, JoinPlacement, RepairRate, ReplicaMap, ReplicaSet, SweepOptions,
+    BlobQueues, DataNode, DataNodeOptions, DataOptions, JoinPlacement, LatencyMonitor, RepairRate, ReplicaMap,
+    ReplicaSet, SweepOptions,
 };
 use crate::error::{Error, ErrorKind, Result};
 use crate::format_level::FormatLevel;
@@ -33,7 +34,7 @@ use crate::metadata::master_keys::MasterKeys;
 use crate::metadata::outcome::Outcome;
 use crate::metadata::system_change::SystemChange;
 use crate::metadata::{membership, volume};
-use crate::peer::{AddressBook, Handlers, Method, Peers};
+use crate::peer::{AddressBook, Handlers, Method, Peers, SlowDisks};
 use crate::placement::mover::{GoneNodes, LocalGroups, read_placement};
 use crate::placement::{LoadReporter, Parts, load_partition_map, takes_new_blobs};
 use crate::raft::{GroupSet, GroupSetOptions, Opening, SnapshotFiles, serve_groups};
@@ -277,6 +278,7 @@ pub(crate) struct Starting {
     pub replicas: watch::Sender<Arc<ReplicaMap>>,
     pub load_reporter: LoadReporter,
     pub gone: GoneNodes,
+    pub latency: LatencyMonitor,
     pub hosts: Hosts,
     pub clock: ClockSync,
     pub membership: Option<Membership>,
@@ -297,6 +299,8 @@ impl Starting {
         membership: Option<MembershipOptions>,
     ) -> Result<Self> {
         let environment = engine.environment().clone();
+        let slow_disks = SlowDisks::new(peers);
+        let peers: Peers = slow_disks.clone();
         let queues = BlobQueues::new(environment.clock.clone(), options.sweep_grace);
         let hosts = Hosts::new(options.host.clone());
         let repair_rate = Arc::new(RepairRate::new(&options.repair, hosts.clone()));
@@ -341,6 +345,8 @@ impl Starting {
         );
         let parts = Parts { node: options.node, groups, placement, metadata, peers };
         let (replicas, replica_watch) = watch::channel(Arc::new(replica_map(&parts.placement.now())));
+        let latency =
+            LatencyMonitor::new(options.node, engine.disk().health().clone(), slow_disks, replica_watch.clone());
         let data = DataNode::new(DataNodeOptions {
             node: options.node,
             device: options.device,
@@ -383,6 +389,7 @@ impl Starting {
             replicas,
             load_reporter,
             gone,
+            latency,
             hosts,
             clock: clock_sync,
             membership,
@@ -399,7 +406,7 @@ impl Starting {
         let handlers = Handlers::new().with(Method::HOST_STATE, self.options.host.handler());
         let positions = positions_handler(self.engine.clone(), placement.clone());
         let handlers = handlers.with(Method::REPLICA_POSITIONS, positions);
-        let handlers = self.gone.handlers(self.data.handlers(handlers));
+        let handlers = self.gone.handlers(self.data.handlers(self.latency.handlers(handlers)));
         let handlers = self.clock.handlers(handlers);
         let handlers = serve_groups(groups, LoadReporter::handlers(groups, placement, handlers));
         let handlers = with_metadata_handlers(handlers, self.routing.clone(), self.admission.clone());

@@ -111,19 +111,6 @@ impl DataNode {
         let holdings = Holdings { node, peers: peers.clone(), chunks: chunks.clone(), replicas: replicas.clone() };
         let readers = Readers::new(node, clock.clone(), peers.clone());
 
-        let destination = Destination::new(DestinationParts {
-            node,
-            chunks: chunks.clone(),
-            remote: remote.clone(),
-            replicas: replicas.clone(),
-            spaces: spaces.clone(),
-            intakes: intakes.clone(),
-            conditions: conditions.clone(),
-            random: environment.random.clone(),
-            repairs: queues.repairs.clone(),
-            counters: counters.clone(),
-            background_bodies_max: data.background_bodies_max,
-        });
         let reads = ReplicaReads::new(ReplicaReadsOptions {
             node,
             chunks: chunks.clone(),
@@ -132,6 +119,20 @@ impl DataNode {
             replicas: replicas.clone(),
             repairs: queues.repairs.clone(),
             counters: counters.clone(),
+        });
+        let destination = Destination::new(DestinationParts {
+            node,
+            chunks: chunks.clone(),
+            remote: remote.clone(),
+            reads: reads.clone(),
+            replicas: replicas.clone(),
+            spaces: spaces.clone(),
+            intakes: intakes.clone(),
+            conditions: conditions.clone(),
+            random: environment.random.clone(),
+            repairs: queues.repairs.clone(),
+            counters: counters.clone(),
+            background_bodies_max: data.background_bodies_max,
         });
         let client = DataClient::new(
             environment,

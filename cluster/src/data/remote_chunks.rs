@@ -45,6 +45,10 @@ impl RemoteChunks {
         self.peers.is_up(node)
     }
 
+    pub fn is_slow(&self, node: NodeId) -> bool {
+        self.peers.is_slow(node)
+    }
+
     /// Returns whether the node is another disk of this process, and in use.
     pub fn is_neighbour(&self, node: NodeId) -> bool {
         self.peers.way_to(node) == Way::Process && self.is_up(node)
@@ -54,10 +58,12 @@ impl RemoteChunks {
         self.peers.round_trip(node)
     }
 
-    /// Returns nodes that are up first, and near ones before distant ones.
+    /// Returns nodes that are up first, fast disks before slow ones, and near ones before distant ones.
     pub fn by_distance(&self, nodes: impl Iterator<Item = NodeId>) -> Vec<NodeId> {
         let mut nodes: Vec<NodeId> = nodes.collect();
-        nodes.sort_by_cached_key(|node| (!self.is_up(*node), self.round_trip(*node).unwrap_or(Duration::MAX)));
+        nodes.sort_by_cached_key(|node| {
+            (!self.is_up(*node), self.is_slow(*node), self.round_trip(*node).unwrap_or(Duration::MAX))
+        });
         nodes
     }
 

@@ -7,6 +7,7 @@ pub(crate) mod inbound;
 pub(crate) mod intakes;
 pub(crate) mod open_blobs;
 mod quorum;
+mod relocation;
 mod replicated_blob;
 pub(crate) mod volume_choice;
 
@@ -27,12 +28,13 @@ use crate::data::disks::conditions::Conditions;
 use crate::data::disks::free_space::{DiskSpace, DiskSpaces};
 use crate::data::encryption::{DataKey, Sealer, stored_bytes};
 use crate::data::garbage::FreedQueue;
+use crate::data::read::replica_reads::ReplicaReads;
 use crate::data::remote_chunks::RemoteChunks;
 use crate::data::repair::RepairQueue;
 use crate::data::replica_map::{Holder, ReplicaMap, ReplicaMapWatch, ReplicaSet};
 use crate::data::write::intakes::Intakes;
 use crate::data::write::open_blobs::OpenBlob;
-use crate::data::write::replicated_blob::{Replica, ReplicatedBlob};
+use crate::data::write::replicated_blob::{Replica, ReplicatedBlob, Waited};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, ChunkId, NodeId, OwnerKey};
 use crate::metadata::object::command::NewContent;
@@ -186,6 +188,11 @@ impl BlobWriter {
         if self.pending_bytes > 0 {
             self.append_pending().await?;
         }
+        while let Some(Way::Replicated(way)) = &mut self.way {
+            let waited = way.sync(BlobLayout::of_body(self.blob.id(), self.bytes, chunk_bytes)).await?;
+            let Waited::Move(other) = waited else { break };
+            self.relocate(other).await?;
+        }
         let blob = self.blob.id();
         let layout = BlobLayout::of_body(blob, self.bytes, chunk_bytes);
         let synced_on = match self.way.take() {
@@ -193,7 +200,7 @@ impl BlobWriter {
                 way.finish().await?;
                 vec![self.destination.node()]
             }
-            Some(Way::Replicated(way)) => way.finish(layout).await?,
+            Some(Way::Replicated(way)) => way.finish(layout),
             None => return Err(Error::new(ErrorKind::Internal, "the body has no destination")),
         };
         // Other replicas have checked this themselves, after their sync.
@@ -240,9 +247,11 @@ impl BlobWriter {
         if blob != self.blob.id() {
             self.blob.replace(blob);
         }
+        // The next attempt of a restore writes the same ID, so none of its IDs may be freed.
+        let may_move = self.restored_bytes.is_none() && matches!(set.holder, Holder::Volume(_));
         self.way = Some(match self.destination.only_here(&set) {
             Some(chunks) => Way::Local(LocalBlob::new(chunks)),
-            None => Way::Replicated(Box::new(ReplicatedBlob::begin(self.destination.clone(), set)?)),
+            None => Way::Replicated(Box::new(ReplicatedBlob::begin(self.destination.clone(), set, may_move)?)),
         });
         Ok(())
     }
@@ -262,10 +271,18 @@ impl BlobWriter {
         self.next_chunk += 1;
         let payload = std::mem::take(&mut self.pending);
         self.begin(bytes)?;
+        while let Some(Way::Replicated(way)) = &mut self.way {
+            let waited = way.make_room().await?;
+            let Waited::Move(other) = waited else { break };
+            self.relocate(other).await?;
+        }
         let chunk = self.blob.id().chunk(number);
         match self.begin(bytes)? {
             Way::Local(way) => way.append(chunk, payload).await,
-            Way::Replicated(way) => way.append(chunk, payload).await,
+            Way::Replicated(way) => {
+                way.append(chunk, payload);
+                Ok(())
+            }
         }
     }
 }
@@ -286,6 +303,7 @@ pub struct DestinationParts {
     pub node: NodeId,
     pub chunks: ChunkStore,
     pub remote: RemoteChunks,
+    pub reads: ReplicaReads,
     pub replicas: ReplicaMapWatch,
     pub spaces: DiskSpaces,
     pub intakes: Intakes,
@@ -300,6 +318,7 @@ pub struct Destination {
     node: NodeId,
     chunks: ChunkStore,
     remote: RemoteChunks,
+    reads: ReplicaReads,
     replicas: ReplicaMapWatch,
     spaces: DiskSpaces,
     random: Arc<dyn Random>,
@@ -318,6 +337,7 @@ impl Destination {
             node,
             chunks,
             remote,
+            reads,
             replicas,
             spaces: disk_spaces,
             intakes,
@@ -332,6 +352,7 @@ impl Destination {
             node,
             chunks,
             remote,
+            reads,
             replicas,
             spaces: disk_spaces,
             random,
@@ -352,7 +373,9 @@ impl Destination {
     /// Chooses where a new blob goes. Its ID changes if that is a volume. It is divided into at most `shards_max` shards.
     fn place(&self, blob: BlobId, shards_max: u64) -> Result<(BlobId, Arc<ReplicaSet>)> {
         let map = self.replicas.borrow().clone();
-        match volume_choice::choose(&map, shards_max, &|node| self.look(node), || self.random.next_u64())? {
+        let random = || self.random.next_u64();
+        let fast = volume_choice::choose(&map, shards_max, &|node| self.look_for_fast(node), random);
+        match fast.or_else(|_| volume_choice::choose(&map, shards_max, &|node| self.look(node), random))? {
             Some(set) => {
                 let set = self.instead_of_silent(&map, &set).unwrap_or(set);
                 Ok((self.blob_in(&set, blob), set))
@@ -366,7 +389,7 @@ impl Destination {
     fn instead_of_silent(&self, map: &ReplicaMap, set: &ReplicaSet) -> Option<Arc<ReplicaSet>> {
         let is_silent = |node: &NodeId| self.intakes.is_silent(*node);
         set.voters.iter().find(|node| is_silent(node))?;
-        let look = |node| if is_silent(&node) { (false, None) } else { self.look(node) };
+        let look = |node| if is_silent(&node) { (false, None) } else { self.look_for_fast(node) };
         let other = volume_choice::choose(map, set.data_shards.into(), &look, || self.random.next_u64()).ok()??;
         let code = |set: &ReplicaSet| (set.data_shards, set.voters.len());
         (code(&other) == code(set) && !other.voters.iter().any(is_silent)).then_some(other)
@@ -376,7 +399,7 @@ impl Destination {
     fn place_small(&self, blob: BlobId) -> Option<(BlobId, Arc<ReplicaSet>)> {
         let map = self.replicas.borrow().clone();
         let group = map.set_of_owner(blob.owner()).ok()?;
-        let (look, random) = (|node| self.look(node), || self.random.next_u64());
+        let (look, random) = (|node| self.look_for_fast(node), || self.random.next_u64());
         let has_enough = |node: &NodeId| {
             self.conditions.has_large_database(*node) && !volume_choice::keeps_small_bodies(&map, *node, &look)
         };
@@ -389,6 +412,11 @@ impl Destination {
 
     fn look(&self, node: NodeId) -> (bool, Option<DiskSpace>) {
         (self.spaces.is_up(node), self.spaces.of(node))
+    }
+
+    /// Like `look`, but a slow disk counts as down.
+    fn look_for_fast(&self, node: NodeId) -> (bool, Option<DiskSpace>) {
+        if self.remote.is_slow(node) { (false, None) } else { self.look(node) }
     }
 
     /// Returns the ID that a new blob has in this volume.

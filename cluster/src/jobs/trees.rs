@@ -243,7 +243,7 @@ impl Tree<'_> {
     async fn read<T, Q>(&self, query: Q) -> Result<T>
     where
         T: Send + 'static,
-        Q: Fn(&dyn MetadataView, TreeSpace) -> Result<T> + Send + 'static,
+        Q: Fn(&dyn MetadataView, TreeSpace) -> Result<T> + Send + Sync + 'static,
     {
         let owner = self.user.owner_key();
         let tree = TreeSpace(BucketSpace::new(owner, self.bucket));

@@ -177,6 +177,8 @@ methods! {
     GROUP_WORK = 67 Control,
     DISK_SPACE = 68 Control,
     DISK_CONDITION = 90 Control,
+    DISK_LATENCY = 96 Control,
+    DISK_SLOW = 97 Control,
     VOLUME_SIZES = 69 Control,
     LARGE_BLOB_SIZES = 91 Control,
     HOST_REPORT = 70 Bulk,

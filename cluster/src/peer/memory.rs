@@ -58,6 +58,7 @@ struct NetworkState {
     cut: BTreeSet<(NodeId, NodeId)>,
     links: BTreeMap<(NodeId, NodeId, Class), Link>,
     calls: Calls,
+    slow: BTreeSet<NodeId>,
 }
 
 /// Number and bytes of the calls, by caller, called node and method.
@@ -80,8 +81,8 @@ impl Network {
     pub fn new(options: NetworkOptions) -> Self {
         let dice = StdRng::seed_from_u64(options.seed);
         let (up, deaths, cut, links) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
-        let calls = Calls::new();
-        Self { inner: Arc::new(Mutex::new(NetworkState { options, dice, up, deaths, cut, links, calls })) }
+        let (calls, slow) = (Calls::new(), BTreeSet::new());
+        Self { inner: Arc::new(Mutex::new(NetworkState { options, dice, up, deaths, cut, links, calls, slow })) }
     }
 
     /// Returns the transport with which `node` calls others. It is valid from when the node serves until it goes down.
@@ -119,6 +120,11 @@ impl Network {
 
     pub fn heal_all(&self) {
         self.inner.lock().cut.clear();
+    }
+
+    /// Tells all nodes that the disks of these are slow.
+    pub fn set_slow(&self, nodes: &[NodeId]) {
+        self.inner.lock().slow = nodes.iter().copied().collect();
     }
 
     pub fn set_lost_per_mille(&self, lost: u32) {
@@ -254,6 +260,10 @@ impl Transport for MemoryPeers {
         let inner = self.network.inner.lock();
         let cut = inner.cut.contains(&(self.node, node)) || inner.cut.contains(&(node, self.node));
         inner.up.contains_key(&node) && !cut
+    }
+
+    fn is_slow(&self, node: NodeId) -> bool {
+        self.network.inner.lock().slow.contains(&node)
     }
 
     fn round_trip(&self, _node: NodeId) -> Option<Duration> {

@@ -2,30 +2,26 @@
 //! Invariant: the contract of `Transport` applies within the process. A call that was handed over has an unknown
 //! outcome only if it takes too long.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
 use onggi_storage_engine::env::spawn;
-use tokio::sync::Semaphore;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::NodeId;
-use crate::peer::limits::CALLS_IN_FLIGHT_MAX;
 use crate::peer::server::LocalNodes;
 use crate::peer::{Caller, Mesh, Method, Payload, Transport, Way, concatenate};
 
 pub struct Neighbours {
     mesh: Mesh,
     here: LocalNodes,
-    calls: Arc<Semaphore>,
 }
 
 impl Neighbours {
     pub fn new(mesh: Mesh, here: LocalNodes) -> Self {
-        Self { mesh, here, calls: Arc::new(Semaphore::new(CALLS_IN_FLIGHT_MAX)) }
+        Self { mesh, here }
     }
 }
 
@@ -48,7 +44,7 @@ impl Transport for Neighbours {
             Some(None) => return ready(Err(named(ErrorKind::Unavailable, "its disk is not in use"))).boxed(),
             Some(Some(server)) => server,
         };
-        let Ok(turn) = self.calls.clone().try_acquire_owned() else {
+        let Ok(turn) = server.local_calls.clone().try_acquire_owned() else {
             return ready(Err(named(ErrorKind::Overloaded, "too many calls are unanswered"))).boxed();
         };
         // The call is handed over before this returns, so that calls stay in order. It runs in a task, because handlers

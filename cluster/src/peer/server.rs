@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use crate::id::NodeId;
 use crate::peer::authority::PeerName;
 use crate::peer::incoming::Incoming;
-use crate::peer::limits::{CONNECTIONS_MIN, CONNECTIONS_PER_NODE, HANDSHAKES_MAX, LogThrottle};
+use crate::peer::limits::{CALLS_IN_FLIGHT_MAX, CONNECTIONS_MIN, CONNECTIONS_PER_NODE, HANDSHAKES_MAX, LogThrottle};
 use crate::peer::mesh::Mesh;
 use crate::peer::{Caller, Handlers, tls};
 
@@ -33,6 +33,8 @@ pub(super) struct Server {
     pub mesh: Mesh,
     pub handlers: Handlers,
     pub stop: CancellationToken,
+    /// Calls from nodes of this process. They count at the callee, so that a disk that hangs uses up only its own.
+    pub local_calls: Arc<Semaphore>,
     open: AtomicUsize,
     by_node: Mutex<BTreeMap<NodeId, VecDeque<Arc<Connection>>>>,
 }
@@ -57,7 +59,8 @@ impl Mesh {
 
 impl Server {
     pub fn new(mesh: Mesh, handlers: Handlers, stop: CancellationToken) -> Arc<Self> {
-        Arc::new(Self { mesh, handlers, stop, open: AtomicUsize::new(0), by_node: Mutex::default() })
+        let local_calls = Arc::new(Semaphore::new(CALLS_IN_FLIGHT_MAX));
+        Arc::new(Self { mesh, handlers, stop, local_calls, open: AtomicUsize::new(0), by_node: Mutex::default() })
     }
 
     /// Authenticates the caller, and returns a future that serves the connection. The caller of this function has to

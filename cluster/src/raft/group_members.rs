@@ -64,10 +64,10 @@ impl Group {
         self.is_at_work() || !self.has_other_voters()
     }
 
-    /// Returns whether this replica falls behind the others, because its disk is too full to take entries.
+    /// Returns whether this replica falls behind the others, because its disk is slow or too full to take entries.
     pub fn is_stalled(&self) -> bool {
         let is_full = self.disk.admit(WriteFor::Changing).is_err() && self.is_at_work();
-        is_full && self.has_other_voters() && !self.is_leader()
+        is_full && self.has_other_voters() && !self.is_leader() || self.stands_aside()
     }
 
     pub(super) fn has_other_voters(&self) -> bool {

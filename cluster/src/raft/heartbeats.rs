@@ -51,6 +51,9 @@ impl HeartbeatTimer {
             let Some(groups) = self.groups.upgrade() else { return };
             if Instant::now() >= next_heartbeat {
                 next_heartbeat = Instant::now() + self.heartbeat;
+                if self.peers.is_slow(groups.system().node) {
+                    groups.all().into_iter().for_each(Group::leave_to_faster_voters);
+                }
                 // At most one heartbeat at a time to each node, because more would not help a slow one.
                 in_flight.retain(|_, message| !message.is_finished());
                 for (node, beats) in beats(&groups) {
@@ -136,7 +139,7 @@ impl Group {
     /// Starts an election if the other voters would vote for this node. Does nothing if this node leads.
     fn stand_for_election(self: Arc<Self>) {
         self.patience.stood();
-        if self.is_leader() {
+        if self.is_leader() || self.lets_others_stand() {
             return;
         }
         let voters = self.voters();
@@ -226,6 +229,10 @@ impl ElectionTimer {
     /// started do not count. Otherwise, two nodes without a leader would refuse each other for ever.
     pub fn is_content(&self) -> bool {
         self.since(&self.heard_us) < micros(self.min)
+    }
+
+    pub fn since_heard(&self) -> Duration {
+        Duration::from_micros(self.since(&self.heard_us))
     }
 
     pub fn is_over(&self) -> bool {

@@ -4,17 +4,16 @@
 //! Invariant: because of the reserves, RocksDB and the extents never hit a full disk in the middle of a write. The
 //! outcome of such a write would be unknown, which poisons the disk.
 
-use std::collections::BTreeMap;
-use std::io;
+use std::io::{self, IoSlice};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::disk::NAME;
+use crate::disk::calls::{Activity, Calls, Pending};
 use crate::env::{Clock, FileSystem, OpenMode, Task, spawn_blocking};
 use crate::error::{Context, Error, ErrorKind, Result, names_damaged_database};
 
@@ -25,6 +24,11 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// A write or sync that the disk has not ended after so many intervals never will. They are counted, because time also
 /// passes while the process is suspended.
 const INTERVALS_MAX: u32 = 30;
+
+const HANG: &str = "the disk has not ended a write or sync";
+
+/// The file that exists during a probe.
+const PROBE: &str = "probe";
 
 /// With fewer free inodes, a disk takes no objects. The rest is for the files of RocksDB.
 const INODES_MIN: u64 = 256;
@@ -199,6 +203,17 @@ impl Health {
         }
     }
 
+    /// Writes a small file, syncs it and removes it, so that the caller can time the disk. Blocks.
+    pub fn probe(&self) -> Result<()> {
+        self.admit(WriteFor::Voting)?;
+        let (path, _pending) = (self.directory.join(PROBE), self.poison.pending());
+        // A crash may have left one.
+        let _ = self.fs.remove(&path);
+        let file = self.fs.open(&path, OpenMode::CreateNew).context("create probe")?;
+        let synced = file.write_at(&[IoSlice::new(PROBE.as_bytes())], 0).and_then(|()| file.sync_data());
+        synced.and(self.fs.remove(&path)).context("write probe")
+    }
+
     /// Regularly measures the free space, and checks that the disk is there and answers. Never returns.
     pub async fn watch(self: Arc<Self>, clock: Arc<dyn Clock>) {
         let (mut looking, mut counted): (Option<Task<()>>, _) = (None, clock.now());
@@ -264,7 +279,7 @@ impl Health {
 // Poison: marks a disk after a write or sync that failed, or does not end. All stores on the disk share it.
 // Invariant: once set, it stays until the engine is dropped. After a failed fsync, the kernel may have dropped the dirty
 // pages, and report success the next time, so only the operator's restart may open the disk again. A shortage of the
-// process, or damage in the database, says nothing against the disk (`is_curable`).
+// process, or damage in the database, says nothing against the disk (`is_curable`), and a hang loses no page.
 
 #[derive(Clone, Default)]
 pub struct Poison {
@@ -278,23 +293,15 @@ struct PoisonState {
     /// Set by any cause that is the disk's own, even after another one.
     is_fault_of_disk: AtomicBool,
     damage: OnceLock<Error>,
-    /// Calls that the disk has not ended yet: for how many intervals.
-    pending: Mutex<BTreeMap<u64, u32>>,
-    /// Numbers the calls.
-    calls: AtomicU64,
+    /// Set by any cause that is the disk's own, except for a hang.
+    has_error: AtomicBool,
+    calls: Calls,
     hangs: CancellationToken,
 }
 
-/// A call to the disk, until this is dropped.
-pub struct Pending<'a> {
-    state: &'a PoisonState,
-    call: u64,
-}
-
-impl Drop for Pending<'_> {
-    fn drop(&mut self) {
-        self.state.pending.lock().remove(&self.call);
-    }
+/// Also true for the errors of writes that were refused after the hang.
+fn names_hang(error: &Error) -> bool {
+    error.to_string().contains(HANG)
 }
 
 impl Poison {
@@ -314,6 +321,7 @@ impl Poison {
             _ => false,
         };
         self.inner.is_fault_of_disk.fetch_or(!is_curable, Ordering::SeqCst);
+        self.inner.has_error.fetch_or(!is_curable && !names_hang(&cause), Ordering::SeqCst);
         if self.inner.cause.set(cause.clone()).is_ok() {
             match is_curable {
                 true => tracing::warn!(error = %cause, "the disk takes no writes until it is opened again"),
@@ -352,20 +360,32 @@ impl Poison {
 
     /// Must be held during each write and sync that somebody waits for. The disk has failed if one takes too long.
     pub fn pending(&self) -> Pending<'_> {
-        let call = self.inner.calls.fetch_add(1, Ordering::Relaxed);
-        self.inner.pending.lock().insert(call, 0);
-        Pending { state: &self.inner, call }
+        self.inner.calls.begin(true)
+    }
+
+    /// Like `pending`, for a read, which may take any time.
+    pub fn reading(&self) -> Pending<'_> {
+        self.inner.calls.begin(false)
+    }
+
+    /// Returns what the disk did since the last call. Only one task may call this, at regular intervals.
+    pub fn sample(&self) -> Activity {
+        self.inner.calls.sample()
+    }
+
+    pub fn has_pending_calls(&self) -> bool {
+        self.inner.calls.are_pending()
+    }
+
+    /// Whether the disk has failed by a hang, and no write or sync has returned an error. It may then be opened again.
+    pub fn has_only_hung(&self) -> bool {
+        self.cause().is_some_and(names_hang) && !self.inner.has_error.load(Ordering::SeqCst)
     }
 
     fn count_interval(&self) {
-        let mut hangs = false;
-        for intervals in self.inner.pending.lock().values_mut() {
-            *intervals += 1;
-            hangs |= *intervals > INTERVALS_MAX;
-        }
-        if hangs && !self.hangs() {
+        if self.inner.calls.count_interval() > INTERVALS_MAX && !self.hangs() {
             if self.cause().is_none() {
-                let context = format!("the disk has not ended a write or sync for {INTERVALS_MAX} seconds");
+                let context = format!("{HANG} for {INTERVALS_MAX} seconds");
                 self.set(Error::new(ErrorKind::DiskFailed, context));
             }
             self.inner.hangs.cancel();

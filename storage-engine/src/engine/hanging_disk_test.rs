@@ -107,6 +107,26 @@ async fn whoever_waits_for_the_log_gets_an_error() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_disk_may_return_from_a_hang_unless_a_sync_fails() {
+    let bench = Bench::new().await;
+    let poison = bench.engine.disk().poison();
+    bench.log_hangs.store(true, Ordering::SeqCst);
+    let _result = bench.append(0);
+    while bench.failure().is_none() {
+        pass(Duration::from_secs(1)).await;
+    }
+    assert!(poison.has_only_hung() && poison.has_pending_calls());
+    bench.release();
+    while poison.has_pending_calls() {
+        pass(Duration::from_millis(50)).await;
+    }
+    poison.set(poison.check().expect_err("has failed"));
+    assert!(poison.has_only_hung(), "a write that was refused is no new error");
+    poison.set(Error::new(ErrorKind::DiskFailed, "sync extent"));
+    assert!(!poison.has_only_hung());
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_only_disk_may_take_any_time() {
     let bench = Bench::new().await;
     bench.engine.disk().health().set_has_others(false);

@@ -67,6 +67,8 @@ async fn run(mut writer: Writer, mut queue: UnboundedReceiver<Message>) {
         }
         let written = writer.write(&requests);
         if let (Ok(true), Some(time)) = (&written, writer.shared.rocks.simulated_sync_time()) {
+            let poison = writer.shared.poison.clone();
+            let _pending = poison.pending();
             tokio::time::sleep(time).await;
         }
         writer.end_round(written, &mut requests);

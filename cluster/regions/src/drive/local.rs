@@ -109,7 +109,7 @@ impl LocalDisk {
     pub async fn read_state<T, Q>(&self, query: Q) -> Result<T>
     where
         T: Send + 'static,
-        Q: Fn(&dyn MetadataView, TreeSpace) -> Result<T> + Send + 'static,
+        Q: Fn(&dyn MetadataView, TreeSpace) -> Result<T> + Send + Sync + 'static,
     {
         let space = self.space();
         self.metadata.read(Route::Owner(self.owner), move |view| query(view, space)).await

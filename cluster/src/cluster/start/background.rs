@@ -73,6 +73,7 @@ impl Starting {
             tasks.spawn("level report", |stop| report.run(stop));
             let kind = KindReport { parts: parts.clone(), kind: options.disk_kind, engine: cluster.engine().clone() };
             tasks.spawn_resumable("kind report", kind.run());
+            tasks.spawn_resumable("disk latency", self.latency.run());
             tasks.spawn("residents", |stop| residents.run(stop));
             let volumes = VolumeRebalancer::new(
                 parts.clone(),

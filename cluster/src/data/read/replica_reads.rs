@@ -106,7 +106,7 @@ impl ReplicaReads {
         let is_here = |attempt: &&Attempt<Bytes>| attempt.node == inner.node || inner.remote.is_neighbour(attempt.node);
         let here = attempts.iter().take_while(is_here).count();
         share_among_disks(&mut attempts[..here], chunk.blob());
-        match inner.first_good(&set, attempts).await {
+        match inner.first_good(&set, inner.slow_last(attempts)).await {
             Ok((bytes, from, faults)) => {
                 if from != inner.node {
                     inner.counters.count_remote_read();
@@ -142,7 +142,8 @@ impl ReplicaReads {
         if set.is_only(inner.node) {
             return inline_here(inner.metadata.clone(), blob).await;
         }
-        match inner.first_good(&set, inner.attempts(&set, |node| inner.inline_at(node, blob))).await {
+        let attempts = inner.attempts(&set, |node| inner.inline_at(node, blob));
+        match inner.first_good(&set, inner.slow_last(attempts)).await {
             Ok((payload, ..)) => Ok(payload),
             Err(faults) => Err(failure(&set, faults, || format!("cannot read inline payload {blob:?}"))),
         }
@@ -158,6 +159,11 @@ impl Sources {
         here.into_iter().chain(others).map(|node| Attempt { node, work: work(node) }).collect()
     }
 
+    fn slow_last<T>(&self, mut attempts: Vec<Attempt<T>>) -> Vec<Attempt<T>> {
+        attempts.sort_by_cached_key(|attempt| (!self.is_up(attempt.node), self.remote.is_slow(attempt.node)));
+        attempts
+    }
+
     async fn first_good<T>(
         &self,
         set: &ReplicaSet,
@@ -166,7 +172,7 @@ impl Sources {
         let first = attempts.first().map(|attempt| attempt.node);
         let helps = |_, waited| {
             let others = set.members().map(|member| member.node);
-            let others: Vec<NodeId> = others.filter(|node| Some(*node) != first && self.is_up(*node)).collect();
+            let others: Vec<NodeId> = others.filter(|node| Some(*node) != first && self.is_fast(*node)).collect();
             self.loads.are_faster(&others, set.data_shards.max(1).into(), waited)
         };
         let Answers { mut found, faults } = self.hedged(attempts, 1, helps).await;

@@ -126,6 +126,11 @@ impl OpenBlob {
         self.blob
     }
 
+    /// Protects a second ID of the same body.
+    pub fn also_as(&self, blob: BlobId) -> OpenBlob {
+        self.blobs.register(blob)
+    }
+
     /// Gives the blob another ID, before anything was written under the first one.
     pub fn replace(&mut self, blob: BlobId) {
         *self = self.blobs.register(blob);

@@ -126,6 +126,14 @@ impl Quorum {
         })
     }
 
+    /// Returns whether the body can become durable without this replica.
+    pub fn can_spare(&self, replica: usize) -> bool {
+        let node = self.replicas[replica].node;
+        self.voter_sets
+            .iter()
+            .all(|(voters, needed)| self.of(voters).filter(|other| other.node != node).count() >= *needed)
+    }
+
     /// Returns those of `laggards` without which fewer than `wanted` of the first voters would be left.
     pub fn indispensable(&self, laggards: &[usize], wanted: usize) -> Vec<usize> {
         let (voters, needed) = &self.voter_sets[0];

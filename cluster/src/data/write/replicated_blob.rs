@@ -22,7 +22,7 @@ use crate::data::replica_map::{Holder, Member, ReplicaSet};
 use crate::data::write::quorum::Quorum;
 use crate::data::write::{APPENDS_IN_FLIGHT_MAX, Destination};
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::{ChunkId, NodeId};
+use crate::id::{BlobId, ChunkId, NodeId};
 use crate::peer::payload_bytes;
 
 /// How often a waiting writer checks whether the replicas are still up.
@@ -45,6 +45,9 @@ const BUSY_STALL_MAX: Duration = Duration::from_secs(5);
 /// After it, the replica counts as one of these failures.
 const WANTED_STALL_MAX: Duration = Duration::from_secs(5);
 
+/// A body waits for a slow disk as long as it takes to copy it to another volume at this rate.
+const COPY_BYTES_PER_SECOND: f64 = (200 << 20) as f64;
+
 /// Time that replicas beyond the majority get after the reply.
 const BACKGROUND_LIMIT: Duration = Duration::from_secs(2);
 
@@ -62,6 +65,17 @@ pub struct ReplicatedBlob {
     waited: Duration,
     /// A step panicked. It is not known which replica it was for, so the state of all of them is unreliable.
     broken: bool,
+    may_move: bool,
+    sent_bytes: u64,
+    /// Since when the body has needed a slow disk.
+    held_since: Option<Instant>,
+}
+
+/// How the wait for the replicas ended.
+pub enum Waited {
+    Done,
+    /// The body needs a slow disk here, and should move to this volume.
+    Move(Arc<ReplicaSet>),
 }
 
 struct Part {
@@ -79,7 +93,7 @@ enum Step {
 
 impl ReplicatedBlob {
     /// Returns `Unavailable` immediately if no majority is up.
-    pub fn begin(destination: Arc<Destination>, set: Arc<ReplicaSet>) -> Result<Self> {
+    pub fn begin(destination: Arc<Destination>, set: Arc<ReplicaSet>, may_move: bool) -> Result<Self> {
         // No node is named twice, because volumes where one has two shards take no new blobs.
         let quorum = Quorum::new(set.voters.clone(), set.needed(), set.learners().map(|member| member.node));
         let part = |member: Member| {
@@ -88,15 +102,28 @@ impl ReplicatedBlob {
         };
         let parts = set.members().map(part).collect();
         let (steps, begun, waited, wanted) = (JoinSet::new(), Instant::now(), Duration::ZERO, destination.wanted(&set));
-        let mut blob = Self { destination, set, quorum, wanted, parts, steps, begun, waited, broken: false };
+        let mut blob = Self {
+            destination,
+            set,
+            quorum,
+            wanted,
+            parts,
+            steps,
+            begun,
+            waited,
+            broken: false,
+            may_move,
+            sent_bytes: 0,
+            held_since: None,
+        };
         blob.drop_those_down();
         blob.check()?;
         Ok(blob)
     }
 
-    /// Waits while too many chunks are on their way to a majority, and a little for the other replicas.
-    pub async fn append(&mut self, chunk: ChunkId, payload: Vec<Bytes>) -> Result<()> {
-        self.make_room().await?;
+    /// Sends a chunk, after `make_room`.
+    pub fn append(&mut self, chunk: ChunkId, payload: Vec<Bytes>) {
+        self.sent_bytes += payload_bytes(&payload) as u64;
         let chunks = match self.set.data_shards {
             0 => vec![Chunk::new(chunk, payload)],
             data_shards => {
@@ -116,11 +143,10 @@ impl ReplicatedBlob {
             };
             self.start(replica, step);
         }
-        Ok(())
     }
 
-    /// Returns the nodes on which the whole body is durable, which are a majority. The others continue for a while.
-    pub async fn finish(mut self, layout: BlobLayout) -> Result<Vec<NodeId>> {
+    /// Waits until the whole body is durable on a majority.
+    pub async fn sync(&mut self, layout: BlobLayout) -> Result<Waited> {
         let mut stalled = Duration::ZERO;
         loop {
             self.take_in_finished();
@@ -128,6 +154,9 @@ impl ReplicatedBlob {
             self.start_syncs(layout);
             self.check()?;
             if !self.quorum.is_durable() {
+                if let Some(other) = self.way_out() {
+                    return Ok(Waited::Move(other));
+                }
                 self.wait(LOOK_EVERY).await;
                 continue;
             }
@@ -150,17 +179,61 @@ impl ReplicatedBlob {
             // too.
             let patience = self.patience().min(STALL_MAX.saturating_sub(stalled));
             if patience.is_zero() || !self.quorum.may_become_durable_on(&set.target) {
-                break;
+                return Ok(Waited::Done);
             }
             stalled += self.wait_for_laggards(patience).await;
         }
+    }
+
+    /// Returns the nodes on which the body is durable, after `sync`. The others continue for a while.
+    pub fn finish(self, layout: BlobLayout) -> Vec<NodeId> {
         let synced_on = self.quorum.synced_on();
         self.note_if_short(&synced_on);
         self.go_on_in_background(layout);
-        Ok(synced_on)
+        synced_on
     }
 
-    async fn make_room(&mut self) -> Result<()> {
+    /// Returns another volume, if the body has waited long enough for a slow disk that it needs.
+    fn way_out(&mut self) -> Option<Arc<ReplicaSet>> {
+        if !self.may_move || self.slow().is_empty() {
+            self.held_since = None;
+            return None;
+        }
+        let held = self.held_since.get_or_insert_with(Instant::now).elapsed();
+        let is_due = held.as_secs_f64() >= self.sent_bytes as f64 / COPY_BYTES_PER_SECOND;
+        // What was sent must be readable without the slow disks.
+        let is_fast = |replica: &usize| {
+            let node = self.parts[*replica].member.node;
+            self.set.voters.contains(&node) && !self.destination.remote.is_slow(node)
+        };
+        let sources = self.quorum.writing().into_iter().filter(is_fast).count() + self.quorum.synced_on().len();
+        if !is_due || sources < usize::from(self.set.data_shards.max(1)) {
+            return None;
+        }
+        self.destination.instead_of_slow(&self.set)
+    }
+
+    fn slow(&self) -> Vec<usize> {
+        let is_slow = |replica: &usize| self.destination.remote.is_slow(self.parts[*replica].member.node);
+        self.quorum.writing().into_iter().filter(is_slow).collect()
+    }
+
+    /// Gives up the slow disks, and lets the others sync the chunks that were sent, which makes them readable. Returns
+    /// their layout and their volume.
+    pub async fn settle(&mut self, blob: BlobId, chunk_bytes: u32) -> (BlobLayout, Arc<ReplicaSet>) {
+        let layout = BlobLayout { blob, bytes: self.sent_bytes, chunk_bytes };
+        let why = Error::new(ErrorKind::Unavailable, "the disk is slow");
+        self.slow().into_iter().for_each(|replica| self.lose(replica, &why));
+        while !self.quorum.writing().is_empty() && !self.broken {
+            self.start_syncs(layout);
+            self.wait(LOOK_EVERY).await;
+            self.drop_those_down();
+        }
+        (layout, self.set.clone())
+    }
+
+    /// Waits while too many chunks are on their way to a majority, and a little for the other replicas.
+    pub async fn make_room(&mut self) -> Result<Waited> {
         let in_flight_max = APPENDS_IN_FLIGHT_MAX as u32;
         let mut stalled = Duration::ZERO;
         loop {
@@ -168,12 +241,15 @@ impl ReplicatedBlob {
             self.drop_those_down();
             self.check()?;
             if self.quorum.on_their_way_to_majority() >= in_flight_max {
+                if let Some(other) = self.way_out() {
+                    return Ok(Waited::Move(other));
+                }
                 self.wait(LOOK_EVERY).await;
                 continue;
             }
             let laggards = self.behind_by(in_flight_max);
             if laggards.is_empty() {
-                return Ok(());
+                return Ok(Waited::Done);
             }
             if self.wait_for_wanted(&laggards, &mut stalled).await || self.wait_for_busy(&laggards, &mut stalled).await
             {
@@ -327,10 +403,16 @@ impl ReplicatedBlob {
         }
     }
 
+    /// Also drops slow disks that the body does not need.
     fn drop_those_down(&mut self) {
         for replica in self.quorum.writing() {
             if !self.parts[replica].replica.is_up() {
                 self.lose(replica, &Error::new(ErrorKind::Unavailable, "the replica is down"));
+            }
+        }
+        for replica in self.slow() {
+            if self.quorum.can_spare(replica) {
+                self.lose(replica, &Error::new(ErrorKind::Unavailable, "the disk is slow"));
             }
         }
     }

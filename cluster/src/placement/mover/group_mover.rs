@@ -185,7 +185,7 @@ impl GroupMover {
 
     fn may_lead(&self, node: NodeId, placement: &Placement) -> bool {
         let is_far_off = host_of(node, placement).is_some_and(|host| self.parts.metadata.clock().is_far_off(host));
-        self.parts.peers.is_up(node) && !is_far_off
+        self.parts.peers.is_up(node) && !self.parts.peers.is_slow(node) && !is_far_off
     }
 
     async fn take(&self, group: &Group, step: Step, record: &GroupRecord, placement: &Placement) -> Result<()> {

@@ -36,7 +36,7 @@ impl Columns {
 pub struct RowSources {
     pub set: Arc<ReplicaSet>,
     places: Vec<(NodeId, u8)>,
-    /// A node with a data shard is down, and not just busy.
+    /// A node with a data shard is down or slow, and not just busy.
     pub lacks_data: bool,
 }
 
@@ -61,7 +61,7 @@ impl Sources {
 
     pub(super) fn row_sources(&self, set: Arc<ReplicaSet>, chunk: ChunkId) -> Option<RowSources> {
         let data = || set.voters.iter().take(set.data_shards.into());
-        let lacks_data = data().any(|node| !self.is_up(*node));
+        let lacks_data = data().any(|node| !self.is_fast(*node));
         let recent = self.recent.of(chunk);
         let is_uncached = |shard: u8| recent.is_some_and(|recent| !recent.contains(shard));
         if !lacks_data && !(0..set.data_shards).any(is_uncached) && !data().any(|node| self.loads.is_busy(*node)) {
@@ -72,7 +72,7 @@ impl Sources {
         let cost = |shard: u8| usize::from((shard + 1).saturating_sub(set.data_shards));
         places.sort_by_cached_key(|(node, shard)| {
             let wait = self.loads.pending(*node) + cost(*shard);
-            (!self.is_up(*node), self.loads.is_lagging(*node), is_uncached(*shard), wait)
+            (!self.is_up(*node), self.remote.is_slow(*node), self.loads.is_lagging(*node), is_uncached(*shard), wait)
         });
         Some(RowSources { set, places, lacks_data })
     }
@@ -85,7 +85,7 @@ impl Sources {
         let attempts = shards::attempts(&places, |node, shard| self.shard_at(&columns, node, shard));
         // One more read helps only if a few disks are slow, and not all.
         let helps = |next, waited| {
-            let up: Vec<NodeId> = set.voters.iter().copied().filter(|node| self.is_up(*node)).collect();
+            let up: Vec<NodeId> = set.voters.iter().copied().filter(|node| self.is_fast(*node)).collect();
             up.contains(&next)
                 && self.loads.are_faster(&[next], 1, waited)
                 && self.loads.are_faster(&up, needed, waited)
@@ -108,9 +108,20 @@ impl Sources {
         node == self.node || self.remote.is_up(node)
     }
 
+    pub(super) fn is_fast(&self, node: NodeId) -> bool {
+        self.is_up(node) && !self.remote.is_slow(node)
+    }
+
     async fn shard(self: &Arc<Self>, columns: Columns, number: u8) -> Result<Bytes> {
         let node = columns.set.voters.get(usize::from(number)).copied();
         let node = node.ok_or_else(|| Error::new(ErrorKind::Corrupt, format!("there is no shard {number}")))?;
+        if self.remote.is_slow(node)
+            && columns.set.voters.iter().filter(|node| self.is_fast(**node)).count()
+                >= usize::from(columns.set.data_shards)
+            && let Ok(bytes) = self.clone().restore(columns.clone(), number).await
+        {
+            return Ok(bytes);
+        }
         let restored = Attempt { node, work: self.clone().restore(columns.clone(), number) };
         let direct = self.is_up(node).then(|| Attempt { node, work: self.shard_at(&columns, node, number) });
         match self.first_good(&columns.set, direct.into_iter().chain([restored]).collect()).await {
@@ -137,7 +148,8 @@ impl Sources {
             let set = columns.set.clone();
             let here = set.voters.contains(&self.node).then_some(self.node);
             let others = self.remote.by_distance(set.voters.iter().copied().filter(|node| *node != self.node));
-            let nodes = here.into_iter().chain(others).collect();
+            let mut nodes: Vec<NodeId> = here.into_iter().chain(others).collect();
+            nodes.sort_by_cached_key(|node| (!self.is_up(*node), self.remote.is_slow(*node)));
             shards::restore(&set, number, nodes, |node, shard| self.shard_at(&columns, node, shard)).await
         })
     }

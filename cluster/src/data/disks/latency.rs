@@ -1,0 +1,241 @@
+//! Finds out whether this node's disk is slow, and tells the other nodes (docs/internals/storage.md, "Slow disks").
+//! Owns: when a disk is suspected, the comparison with other disks (`DISK_LATENCY`), the report (`DISK_SLOW`), and how
+//! long a disk stays slow.
+//! Does not own: avoiding it (whoever asks `Transport::is_slow`), and marking it failed (`Health` of the disk).
+//! Invariants: a disk is slow only if most of the disks that were asked are much faster at that moment. While no call
+//! waits for a disk, no disk is touched and no node is called.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::{BoxFuture, join_all, ready};
+use onggi_storage_engine::disk::{Activity, Health};
+use onggi_storage_engine::env::{Task, spawn, spawn_blocking};
+use parking_lot::Mutex;
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+
+use crate::data::replica_map::ReplicaMapWatch;
+use crate::error::{Error, ErrorKind, Result};
+use crate::id::NodeId;
+use crate::metadata::field::{Field, Record};
+use crate::peer::{Caller, Handlers, Method, Payload, SlowDisks, Transport, Way};
+
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A disk is suspected once a write has waited so long, or twice as long if the disk is busy.
+const STUCK_AFTER: Duration = Duration::from_secs(1);
+/// A disk that ends so many calls between two samples is busy. A hard disk that only seeks ends 30.
+const BUSY_CALLS: u32 = 8;
+/// A disk is also suspected if it is not busy, and writes take so long in `SLUGGISH_SAMPLES` of the last `SAMPLES`.
+const SLUGGISH_WRITE: Duration = Duration::from_millis(250);
+const SLUGGISH_SAMPLES: usize = 8;
+const SAMPLES: usize = 12;
+/// A read that is pending in so many samples starts a probe. Its own time says little: it may wait for other reads.
+const READ_AGE_MAX: u32 = 2;
+
+/// How many disks are asked, and how many times faster most of them must be.
+const COMPARED_MAX: usize = 4;
+const FASTER: u32 = 4;
+/// Other disks are asked no more often than this about a disk that is known to be slow.
+const RECHECK_AFTER: Duration = Duration::from_secs(2);
+const PROBE_TIME_MAX: Duration = Duration::from_secs(1);
+/// The result of a probe is used for so long, so that probes add little to the load of a machine that is slow throughout.
+const PROBE_VALID_FOR: Duration = Duration::from_secs(1);
+
+/// How long a disk stays slow after the last comparison. The time doubles with each relapse, so that leaders do not flap.
+const HOLD_MIN: Duration = Duration::from_secs(5);
+const HOLD_MAX: Duration = Duration::from_secs(160);
+const RELAPSE_WITHIN: Duration = Duration::from_secs(600);
+/// How long other nodes believe a report, which is repeated with each sample.
+const REPORT_VALID_FOR: Duration = Duration::from_millis(1500);
+
+#[derive(Debug, PartialEq, Field, Record)]
+#[record("question for the latency of a disk")]
+struct Question {
+    /// A disk that knows that it takes longer needs no probe.
+    limit_ms: u64,
+}
+
+#[derive(Debug, PartialEq, Field, Record)]
+#[record("latency of a disk")]
+struct Answer {
+    latency_ms: u64,
+}
+
+/// Cheap to clone; all clones share their state.
+#[derive(Clone)]
+pub struct LatencyMonitor {
+    node: NodeId,
+    disk: Arc<Health>,
+    peers: Arc<SlowDisks>,
+    replicas: ReplicaMapWatch,
+    history: Arc<Mutex<History>>,
+    /// When the last probe ended, and how long it took. Locked during a probe.
+    probed: Arc<tokio::sync::Mutex<Option<(Instant, Duration)>>>,
+}
+
+impl LatencyMonitor {
+    pub fn new(node: NodeId, disk: Arc<Health>, peers: Arc<SlowDisks>, replicas: ReplicaMapWatch) -> Self {
+        Self { node, disk, peers, replicas, history: Arc::default(), probed: Arc::default() }
+    }
+
+    /// Runs until it is dropped.
+    pub async fn run(self) {
+        let mut samples = interval(SAMPLE_INTERVAL);
+        samples.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut probing: Option<Task<Result<Duration>>> = None;
+        // When the disk was last found slow, and for how long that holds.
+        let mut found: Option<(Instant, Duration)> = None;
+        let mut was_slow = false;
+        loop {
+            samples.tick().await;
+            let activity = self.disk.poison().sample();
+            let suspicion = self.history.lock().add(activity);
+            if activity.read_age >= READ_AGE_MAX && probing.as_ref().is_none_or(Task::is_finished) {
+                probing = self.has_others().then(|| spawn(self.clone().probe()));
+            }
+            if let Some(latency) = suspicion
+                && found.is_none_or(|(at, _)| at.elapsed() >= RECHECK_AFTER)
+                && self.others_are_faster(latency).await
+            {
+                let hold = next_hold(found.map(|(at, hold)| (at.elapsed(), hold)));
+                found = Some((Instant::now(), hold));
+                self.peers.note(self.node, hold);
+            }
+            let is_slow = self.peers.is_slow(self.node);
+            match (was_slow, is_slow) {
+                (false, true) => tracing::warn!(node = self.node.0, "a disk is slow, and is avoided"),
+                (true, false) => tracing::info!(node = self.node.0, "a disk is no longer slow"),
+                _ => {}
+            }
+            was_slow = is_slow;
+            if is_slow {
+                self.report();
+            }
+        }
+    }
+
+    /// Returns the other nodes that are up, those of this process first.
+    fn others(&self) -> Vec<NodeId> {
+        let mut nodes = self.replicas.borrow().nodes().to_vec();
+        nodes.retain(|node| *node != self.node && self.peers.is_up(*node));
+        nodes.sort_by_key(|node| self.peers.way_to(*node) != Way::Process);
+        nodes
+    }
+
+    /// With fewer than three disks, every write needs all of them.
+    fn has_others(&self) -> bool {
+        self.others().len() >= 2
+    }
+
+    fn report(&self) {
+        for node in self.others() {
+            spawn(self.peers.call(node, Method::DISK_SLOW, Payload::new(), SAMPLE_INTERVAL));
+        }
+    }
+
+    /// A node that gives no answer in time, like one of an earlier release, is not faster.
+    async fn others_are_faster(&self, latency: Duration) -> bool {
+        if !self.has_others() {
+            return false;
+        }
+        let limit_ms = (latency / FASTER).as_millis() as u64;
+        let limit = Duration::from_millis(limit_ms);
+        let question = Question { limit_ms }.to_bytes();
+        let ask = |node: NodeId| {
+            self.peers.call(node, Method::DISK_LATENCY, vec![question.clone()], limit.min(PROBE_TIME_MAX))
+        };
+        let calls: Vec<_> = self.others().into_iter().take(COMPARED_MAX).map(ask).collect();
+        let answers = join_all(calls).await;
+        let latencies = answers.iter().flatten().filter_map(|answer| Answer::from_bytes(answer).ok());
+        2 * latencies.filter(|answer| answer.latency_ms < limit_ms).count() > answers.len()
+    }
+
+    /// Returns how long a small write with its sync takes. An idle disk has no other evidence, and may be asleep.
+    async fn probe(self) -> Result<Duration> {
+        let mut probed = self.probed.clone().lock_owned().await;
+        if let Some((at, took)) = *probed
+            && at.elapsed() < PROBE_VALID_FOR
+        {
+            return Ok(took);
+        }
+        // The thread keeps the lock, so that a disk that hangs holds only one.
+        let probe = spawn_blocking(move || -> Result<Duration> {
+            let begun = Instant::now();
+            self.disk.probe()?;
+            let took = begun.elapsed();
+            *probed = Some((Instant::now(), took));
+            Ok(took)
+        });
+        probe.await.map_err(|panic| Error::caused_by(ErrorKind::Internal, "probe the disk", panic))?
+    }
+
+    async fn answer(self, request: Bytes) -> Result<Payload> {
+        let limit = Duration::from_millis(Question::from_bytes(&request)?.limit_ms);
+        let mut latency = self.history.lock().peak;
+        if latency <= limit {
+            let probed = timeout(PROBE_TIME_MAX, self.clone().probe()).await;
+            let probed = probed.map_err(|_| Error::new(ErrorKind::Unavailable, "the disk has not ended a probe"))??;
+            latency = probed.max(self.history.lock().peak);
+        }
+        Ok(vec![Answer { latency_ms: latency.as_millis() as u64 }.to_bytes()])
+    }
+
+    pub fn handlers(&self, handlers: Handlers) -> Handlers {
+        let (monitor, peers) = (self.clone(), self.peers.clone());
+        let latency = move |_from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
+            Box::pin(monitor.clone().answer(request))
+        };
+        let slow = move |from: Caller, _request: Bytes| -> BoxFuture<'static, Result<Payload>> {
+            if let Caller::Node(node) = from {
+                peers.note(node, REPORT_VALID_FOR);
+            }
+            Box::pin(ready(Ok(Payload::new())))
+        };
+        handlers.with(Method::DISK_LATENCY, latency).with(Method::DISK_SLOW, slow)
+    }
+}
+
+/// `last`: how long ago the disk was last found slow, and for how long that held.
+fn next_hold(last: Option<(Duration, Duration)>) -> Duration {
+    match last {
+        Some((ago, hold)) if ago < hold => hold,
+        Some((ago, hold)) if ago < RELAPSE_WITHIN => (hold * 2).min(HOLD_MAX),
+        _ => HOLD_MIN,
+    }
+}
+
+/// The latency of the last samples. Pure.
+#[derive(Default)]
+struct History {
+    latencies: VecDeque<Duration>,
+    /// The highest recent latency. It counts half after a second.
+    peak: Duration,
+}
+
+impl History {
+    /// Returns the latency of the disk, if it is suspected.
+    fn add(&mut self, activity: Activity) -> Option<Duration> {
+        let waited = SAMPLE_INTERVAL * activity.write_age.saturating_sub(1);
+        let (latency, is_busy) = (waited.max(activity.longest_write), activity.served >= BUSY_CALLS);
+        self.peak = latency.max(self.peak * 5 / 6);
+        if self.latencies.len() == SAMPLES {
+            self.latencies.pop_front();
+        }
+        self.latencies.push_back(if is_busy { Duration::ZERO } else { latency });
+        let stuck_after = if is_busy { STUCK_AFTER * 2 } else { STUCK_AFTER };
+        if waited >= stuck_after {
+            return Some(waited);
+        }
+        let mut sluggish: Vec<Duration> = self.latencies.iter().copied().filter(|one| *one >= SLUGGISH_WRITE).collect();
+        sluggish.sort_unstable();
+        // The samples of a write that has ended say nothing about the disk as it is now.
+        let is_sluggish = sluggish.len() >= SLUGGISH_SAMPLES && latency >= SLUGGISH_WRITE;
+        is_sluggish.then(|| sluggish[sluggish.len() / 2])
+    }
+}
+
+#[cfg(test)]
+mod latency_test;

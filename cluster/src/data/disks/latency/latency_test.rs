@@ -1,0 +1,124 @@
+//! A disk is slow only beside faster ones, and returns by itself.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use onggi_storage_engine::disk::Activity;
+use onggi_storage_engine::env::Environment;
+use onggi_storage_engine::env::simulated_disk::{Fuse, SimulatedDisk};
+use onggi_storage_engine::rocks::MemoryDatabase;
+use onggi_storage_engine::{EngineOptions, StorageEngine};
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::{Answer, HOLD_MAX, HOLD_MIN, History, LatencyMonitor, Question, RELAPSE_WITHIN, next_hold};
+use crate::data::replica_map::{ReplicaMap, ReplicaSet};
+use crate::id::NodeId;
+use crate::metadata::field::Record;
+use crate::metadata::membership::partition_map::PartitionMap;
+use crate::peer::memory::{Network, NetworkOptions};
+use crate::peer::{Handlers, SlowDisks, Transport};
+use crate::testing::simulate;
+
+const FAST_MS: u64 = 20;
+
+/// Nodes 1, 2, … that sync their logs without pause.
+struct Disks {
+    network: Network,
+    nodes: Vec<(MemoryDatabase, Arc<SlowDisks>)>,
+}
+
+impl Disks {
+    async fn start(count: u64) -> Self {
+        let (network, mut nodes) = (Network::new(NetworkOptions::default()), Vec::new());
+        let all: Vec<NodeId> = (1..=count).map(NodeId).collect();
+        let map = ReplicaMap::new(PartitionMap::even(1), Vec::<ReplicaSet>::new(), all.clone());
+        let (_, replicas) = watch::channel(Arc::new(map));
+        for node in all {
+            let (fs, database) = (SimulatedDisk::new(1 << 40, Fuse::never()), MemoryDatabase::default());
+            database.set_sync_time(Duration::from_millis(FAST_MS));
+            let environment = Environment { fs: Arc::new(fs), ..Environment::real() };
+            let options = EngineOptions::new(PathBuf::from("/disk"));
+            let engine = StorageEngine::open_simulated(options, environment, database.clone()).await.expect("opens");
+            let peers = SlowDisks::new(network.peers(node));
+            let monitor = LatencyMonitor::new(node, engine.disk().health().clone(), peers.clone(), replicas.clone());
+            network.serve(node, monitor.handlers(Handlers::new()));
+            tokio::spawn(monitor.run());
+            tokio::spawn(async move { while engine.log_store().save_vote(1, Bytes::from("vote")).await.is_ok() {} });
+            nodes.push((database, peers));
+        }
+        Self { network, nodes }
+    }
+
+    fn set_sync_ms(&self, times: &[u64]) {
+        for ((database, _), ms) in self.nodes.iter().zip(times) {
+            database.set_sync_time(Duration::from_millis(*ms));
+        }
+    }
+
+    /// Returns the disks that each node takes for slow after this time.
+    async fn slow_after(&self, seconds: u64) -> Vec<Vec<u64>> {
+        sleep(Duration::from_secs(seconds)).await;
+        let all = 1..=self.nodes.len() as u64;
+        let slow = |peers: &SlowDisks| all.clone().filter(|node| peers.is_slow(NodeId(*node))).collect::<Vec<u64>>();
+        self.nodes.iter().map(|(_, peers)| slow(peers)).collect()
+    }
+}
+
+#[test]
+fn a_disk_that_hangs_or_is_sluggish_is_known_to_all_and_returns() {
+    for (sync_ms, noticed_seconds) in [(12_000, 2), (400, 5)] {
+        simulate(1, async || {
+            let disks = Disks::start(4).await;
+            assert!(disks.slow_after(2).await.concat().is_empty());
+            assert!(disks.network.calls().is_empty(), "nobody is asked without a reason");
+            disks.set_sync_ms(&[sync_ms]);
+            assert_eq!(disks.slow_after(noticed_seconds).await, vec![vec![1]; 4]);
+            for _ in 0..8 {
+                assert_eq!(disks.slow_after(1).await, vec![vec![1]; 4]);
+            }
+            disks.set_sync_ms(&[FAST_MS]);
+            assert!(disks.slow_after(12).await.concat().is_empty());
+        });
+    }
+}
+
+/// All spin up, all are busy, most hang, and one of two or the only one hangs.
+#[test]
+fn without_enough_faster_disks_none_is_slow() {
+    let cases: [&[u64]; 5] =
+        [&[15_000; 4], &[900, 500, 600, 700], &[15_000, 15_000, 15_000, FAST_MS], &[15_000, FAST_MS], &[15_000]];
+    for times in cases {
+        simulate(1, async || {
+            let disks = Disks::start(times.len() as u64).await;
+            disks.set_sync_ms(times);
+            for _ in 0..17 {
+                assert!(disks.slow_after(1).await.concat().is_empty(), "{times:?}");
+            }
+        });
+    }
+}
+
+#[test]
+fn neither_a_suspended_process_nor_a_busy_disk_is_suspected() {
+    let mut history = History::default();
+    assert_eq!(history.add(Activity { longest_write: Duration::from_secs(60), ..Activity::default() }), None);
+    let busy = Activity { write_age: 6, served: 30, ..Activity::default() };
+    assert!((0..20).all(|_| history.add(busy).is_none()));
+    assert_eq!(history.add(Activity { write_age: 9, ..busy }), Some(Duration::from_secs(2)), "unless it is stuck");
+}
+
+#[test]
+fn a_relapse_doubles_the_time_that_a_disk_stays_slow() {
+    let after = |ago, hold| next_hold(Some((ago, hold)));
+    assert_eq!([next_hold(None), after(HOLD_MIN / 2, HOLD_MIN), after(RELAPSE_WITHIN, HOLD_MAX)], [HOLD_MIN; 3]);
+    assert_eq!([after(HOLD_MIN, HOLD_MIN), after(HOLD_MAX, HOLD_MAX)], [HOLD_MIN * 2, HOLD_MAX]);
+}
+
+#[test]
+fn bytes_of_version_1() {
+    assert_eq!(Question { limit_ms: 300 }.to_bytes().as_ref(), [1, 0xAC, 2]);
+    assert_eq!(Answer { latency_ms: 5 }.to_bytes().as_ref(), [1, 5]);
+}

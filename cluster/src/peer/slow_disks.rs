@@ -1,0 +1,73 @@
+//! Which nodes have a slow disk, for everybody who chooses a node to call.
+//! Does not own: finding that out (`data::disks::latency`).
+//! Invariant: a slow disk is only avoided. Its node stays up, and answers every call as before.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use parking_lot::RwLock;
+use tokio::time::Instant;
+
+use crate::error::Result;
+use crate::id::NodeId;
+use crate::peer::{Method, Payload, Peers, Transport, Way};
+
+/// Another transport, with the slow disks that this node knows of.
+pub struct SlowDisks {
+    peers: Peers,
+    until: RwLock<BTreeMap<NodeId, Instant>>,
+}
+
+impl SlowDisks {
+    pub fn new(peers: Peers) -> Arc<Self> {
+        Arc::new(Self { peers, until: RwLock::default() })
+    }
+
+    /// Notes that the disk of `node` counts as slow for `time` from now.
+    pub fn note(&self, node: NodeId, time: Duration) {
+        self.until.write().insert(node, Instant::now() + time);
+    }
+}
+
+impl Transport for SlowDisks {
+    fn call(&self, to: NodeId, method: Method, payload: Payload, limit: Duration) -> BoxFuture<'static, Result<Bytes>> {
+        self.peers.call(to, method, payload, limit)
+    }
+
+    fn call_for_pieces(
+        &self,
+        to: NodeId,
+        method: Method,
+        payload: Payload,
+        limit: Duration,
+    ) -> BoxFuture<'static, Result<Payload>> {
+        self.peers.call_for_pieces(to, method, payload, limit)
+    }
+
+    fn way_to(&self, node: NodeId) -> Way {
+        self.peers.way_to(node)
+    }
+
+    fn is_up(&self, node: NodeId) -> bool {
+        self.peers.is_up(node)
+    }
+
+    fn is_slow(&self, node: NodeId) -> bool {
+        self.until.read().get(&node).is_some_and(|until| Instant::now() < *until)
+    }
+
+    fn trouble(&self, node: NodeId) -> Option<String> {
+        self.peers.trouble(node)
+    }
+
+    fn clock_ahead_ms(&self, node: NodeId) -> Option<i64> {
+        self.peers.clock_ahead_ms(node)
+    }
+
+    fn round_trip(&self, node: NodeId) -> Option<Duration> {
+        self.peers.round_trip(node)
+    }
+}

@@ -1,0 +1,67 @@
+//! What a replica leaves to the others while its disk is slow: leading, and reads.
+//! Does not own: when a disk is slow (`data::disks::latency`).
+//! Invariant: the replica still votes and takes entries, and leads if no other can, so a group never stops for it.
+
+use std::sync::Arc;
+
+use onggi_storage_engine::disk::Pending;
+use onggi_storage_engine::env::spawn;
+use openraft::ServerState;
+use openraft::async_runtime::WatchReceiver;
+
+use crate::id::NodeId;
+use crate::raft::group::Group;
+use crate::raft::group_members::voter_sets;
+
+/// A voter that lacks more entries is not counted on to go on without the leader.
+const ENTRIES_BEHIND_MAX: u64 = 1024;
+
+/// For so many election timeouts without a leader, a replica on a slow disk lets the others try.
+const ELECTIONS_LEFT_TO_OTHERS: u32 = 4;
+
+impl Group {
+    /// Whether requests should go to other replicas, because the disk of this one is slow.
+    pub fn stands_aside(&self) -> bool {
+        self.has_slow_disk() && self.has_other_voters() && self.term_of_leadership().is_none()
+    }
+
+    /// Must be held while a read of the records waits for the disk, so that a disk that hangs is noticed without writes.
+    pub fn reading(&self) -> Pending<'_> {
+        self.disk.poison().reading()
+    }
+
+    pub(super) fn lets_others_stand(&self) -> bool {
+        self.stands_aside() && self.patience.since_heard() < self.options.election_max * ELECTIONS_LEFT_TO_OTHERS
+    }
+
+    /// Hands over leadership, if the other voters are a majority. Needs no disk: should the successor never be asked, the
+    /// heartbeats stop, and the others hold an election.
+    pub(super) fn leave_to_faster_voters(self: Arc<Self>) {
+        let Some(term) = self.term_of_leadership() else { return };
+        let peers = &self.network.peers;
+        let is_able = |node: &NodeId| peers.is_up(*node) && !peers.is_slow(*node) && !self.network.is_full(*node);
+        let others = self.voters().into_iter().filter(|node| *node != self.node).filter(is_able);
+        let others = others.filter_map(|node| Some((self.entries_behind(node)?, node)));
+        let able: Vec<(u64, NodeId)> = others.filter(|(behind, _)| *behind <= ENTRIES_BEHIND_MAX).collect();
+        let voters = voter_sets(self.metrics.borrow_watched().membership_config.membership());
+        let can_go_on = voters.have_majority(|node: NodeId| able.iter().any(|(_, other)| *other == node));
+        let Some((_, successor)) = able.iter().copied().min().filter(|_| can_go_on) else { return };
+        self.handing_over.begins_in(term);
+        tracing::info!(group = self.id.0, to = successor.0, "handing over a group, because its disk is slow");
+        spawn(async move {
+            // Fails only when the group stops.
+            let _ = self.raft.trigger().transfer_leader(successor.0).await;
+        });
+    }
+
+    fn has_slow_disk(&self) -> bool {
+        self.network.peers.is_slow(self.node)
+    }
+
+    /// Returns `None` unless this node leads, and has not begun to hand over.
+    fn term_of_leadership(&self) -> Option<u64> {
+        let metrics = self.metrics.borrow_watched();
+        let term = metrics.current_term;
+        (metrics.state == ServerState::Leader && !self.handing_over.is_in(term)).then_some(term)
+    }
+}

@@ -1,0 +1,112 @@
+//! The calls that a disk has not ended yet, and how long its calls take.
+//! Does not own: what follows from that: a failed disk (`health`), or a slow one (the cluster).
+//! Ages are counted by whoever looks, and not measured, because time also passes while the process is suspended.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// A shorter call was probably answered from memory.
+const ON_DISK_MIN: Duration = Duration::from_millis(2);
+
+/// What the disk did since the last sample.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Activity {
+    /// In how many samples the oldest write or sync has been pending, including this one.
+    pub write_age: u32,
+    pub read_age: u32,
+    /// The longest write or sync that ended.
+    pub longest_write: Duration,
+    /// Calls that ended, without those that memory answered.
+    pub served: u32,
+}
+
+#[derive(Default)]
+pub(super) struct Calls(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    pending: BTreeMap<u64, Call>,
+    next: u64,
+    since_sample: Activity,
+}
+
+struct Call {
+    is_write: bool,
+    intervals: u32,
+    samples: u32,
+}
+
+/// A call to the disk, until this is dropped.
+pub struct Pending<'a> {
+    calls: &'a Calls,
+    number: u64,
+    begun: Instant,
+}
+
+impl Drop for Pending<'_> {
+    fn drop(&mut self) {
+        let (took, mut state) = (self.begun.elapsed(), self.calls.0.lock());
+        if state.pending.remove(&self.number).is_some_and(|call| call.is_write) {
+            state.since_sample.longest_write = state.since_sample.longest_write.max(took);
+        }
+        state.since_sample.served = state.since_sample.served.saturating_add(u32::from(took >= ON_DISK_MIN));
+    }
+}
+
+impl Calls {
+    pub fn begin(&self, is_write: bool) -> Pending<'_> {
+        let (begun, mut state) = (Instant::now(), self.0.lock());
+        let number = state.next;
+        state.next += 1;
+        state.pending.insert(number, Call { is_write, intervals: 0, samples: 0 });
+        Pending { calls: self, number, begun }
+    }
+
+    pub fn are_pending(&self) -> bool {
+        !self.0.lock().pending.is_empty()
+    }
+
+    /// Returns for how many intervals the oldest write has been pending, including this one.
+    pub fn count_interval(&self) -> u32 {
+        let mut oldest = 0;
+        for call in self.0.lock().pending.values_mut().filter(|call| call.is_write) {
+            call.intervals += 1;
+            oldest = oldest.max(call.intervals);
+        }
+        oldest
+    }
+
+    pub fn sample(&self) -> Activity {
+        let mut state = self.0.lock();
+        let mut activity = std::mem::take(&mut state.since_sample);
+        for call in state.pending.values_mut() {
+            call.samples += 1;
+            let age = if call.is_write { &mut activity.write_age } else { &mut activity.read_age };
+            *age = call.samples.max(*age);
+        }
+        activity
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_call_ages_by_samples_and_a_read_never_fails_the_disk() {
+        let (calls, minute) = (Calls::default(), Duration::from_secs(60));
+        let read = calls.begin(false);
+        assert_eq!(calls.sample(), Activity { read_age: 1, ..Activity::default() });
+        assert_eq!(calls.count_interval(), 0);
+        let write = calls.begin(true);
+        tokio::time::advance(minute).await;
+        assert_eq!(calls.sample(), Activity { read_age: 2, write_age: 1, ..Activity::default() });
+        assert_eq!(calls.count_interval(), 1);
+        drop((read, write, calls.begin(false)));
+        assert_eq!(calls.sample(), Activity { longest_write: minute, served: 2, ..Activity::default() });
+        assert_eq!((calls.sample(), calls.are_pending()), (Activity::default(), false));
+    }
+}
