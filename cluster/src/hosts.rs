@@ -73,9 +73,13 @@ impl ThisHost {
         self.last_use.lock().is_none_or(|last| last.elapsed() >= IDLE_AFTER)
     }
 
-    /// Notes that the disk of this node is not used again until the process restarts.
+    /// Notes that the disk of this node is not used any more.
     pub fn note_failed(&self, node: NodeId) {
         self.failed.lock().insert(node);
+    }
+
+    pub fn note_returned(&self, node: NodeId) {
+        self.failed.lock().remove(&node);
     }
 
     /// Notes how long a change that was made from this host took.

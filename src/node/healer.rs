@@ -1,4 +1,4 @@
-//! Brings a disk back without an operator, after a shortage of the process or damage in its database
+//! Brings a disk back without an operator, after a shortage of the process, a hang, or damage in its database
 //! (docs/internals/damage.md).
 //! Owns: when a disk is closed and opened again, and when its small files are scrubbed.
 //! Does not own: disks that have failed themselves (`host`), replacing a database (`database`).
@@ -31,6 +31,8 @@ const SHORTAGE_PAUSE_MAX: Duration = Duration::from_secs(2);
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 /// A disk that damages so many databases in one run of the process needs an operator.
 const REPLACEMENTS_MAX: u32 = 3;
+/// So does a disk that hangs so often. Each time, its data is rebuilt elsewhere.
+const RETURNS_MAX: u32 = 3;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Ailment {
@@ -64,6 +66,7 @@ struct Healer {
     pause: Duration,
     next_attempt: Instant,
     replacements: u32,
+    returns: u32,
     /// Set once the node has run in this process.
     number: Option<NodeId>,
     /// What is on the disk, if known.
@@ -81,6 +84,7 @@ impl Healer {
             pause,
             next_attempt,
             replacements: 0,
+            returns: 0,
             number: None,
             is_only_voter: None,
             scrubbed_ms: None,
@@ -91,6 +95,7 @@ impl Healer {
     async fn run(mut self) {
         loop {
             let goes_on = match self.host.roster().find(&self.data_dir) {
+                Some(node) if node.cluster.engine().disk().poison().has_only_hung() => self.await_return(node).await,
                 Some(node) if node.is_in_use() => self.look_after(node).await,
                 Some(_given_up) => false,
                 None => self.bring_back().await,
@@ -101,10 +106,43 @@ impl Healer {
         }
     }
 
+    /// Opens a disk that has failed by a hang again, once all its calls have ended without an error.
+    async fn await_return(&mut self, node: Arc<LocalNode>) -> bool {
+        let poison = node.cluster.engine().disk().poison().clone();
+        sleep(LOOK_INTERVAL).await;
+        let (number, parts) = (node.number(), self.host.parts());
+        // A takeover counts on the disk staying closed.
+        if self.returns >= RETURNS_MAX || parts.system.restart().is_cancelled() {
+            return false;
+        }
+        if poison.has_pending_calls() || !poison.has_only_hung() {
+            return true;
+        }
+        self.returns += 1;
+        self.host.roster().remove(&node);
+        self.host.report_idle(&self.data_dir, "it answers after a hang, and is being opened again".to_owned());
+        parts.nodes.close(number);
+        node.stop(&parts.nodes).await;
+        drop(node);
+        let is_released = database::is_released(&self.data_dir).await;
+        if !is_released || !poison.has_only_hung() || parts.system.restart().is_cancelled() {
+            self.host.report_idle(&self.data_dir, "it hung, and is not used until a restart".to_owned());
+            return false;
+        }
+        match self.host.reopen(&self.data_dir).await {
+            Ok(()) => {
+                parts.this_host.note_returned(number);
+                tracing::info!(disk = %self.data_dir.display(), "a disk is in use again");
+            }
+            Err(error) => self.host.report_idle(&self.data_dir, format!("{error:#}")),
+        }
+        true
+    }
+
     async fn look_after(&mut self, node: Arc<LocalNode>) -> bool {
         let poison = node.cluster.engine().disk().poison().clone();
         if !poison.is_curable() {
-            return false;
+            return poison.has_only_hung();
         }
         if poison.cause().is_none() {
             self.keep_files(&node).await;
