@@ -46,8 +46,8 @@ pub async fn import(to: &Store, name: &str, arn: &str, document: &str) -> Result
 pub fn is_own(name: &str, document: &str) -> Result<bool> {
     let Some(built_in) = stored_built_in(name) else { return Ok(true) };
     let (usual, wanted) = (rules_in(&built_in)?, rules_in(document)?);
-    // The actions of administration differ between MinIO's releases.
-    let varies = usual.iter().any(|rule| rule.is_of_admin);
+    // The actions of administration differ between MinIO's releases. Storing adds some to every policy.
+    let varies = rules(&shown(&built_in)).iter().any(|rule| rule.is_of_admin);
     Ok(if varies { compare(&built_in, document)? != Standing::Same } else { usual != wanted })
 }
 
@@ -180,6 +180,17 @@ mod tests {
         let standings = [&usual, &narrow, &changed].map(|here| standing("readwrite", here, &narrow).unwrap());
         assert_eq!(standings, [Standing::Outdated, Standing::Same, Standing::Other]);
         assert_eq!(standing("potters", &usual, &narrow).unwrap(), Standing::Other);
+    }
+
+    #[test]
+    fn a_redefinition_that_only_adds_administration_holds() {
+        let with = |name: &str| {
+            let usual = built_in(name).unwrap()["Statement"][0].clone();
+            as_stored(&[usual, json!({ "Effect": "Allow", "Action": ["admin:ServerTrace"] })])
+        };
+        let here = stored_built_in("readonly").unwrap();
+        assert_eq!(standing("readonly", &here, &with("readonly")).unwrap(), Standing::Outdated);
+        assert!(!is_own("diagnostics", &with("diagnostics")).unwrap(), "MinIO's own has more actions");
     }
 
     #[test]
