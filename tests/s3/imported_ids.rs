@@ -1,7 +1,7 @@
 //! Versions that were imported with the ids that they had in MinIO.
 
 use aws_sdk_s3::Client;
-use aws_sdk_s3::types::{Delete, ObjectCannedAcl, ObjectIdentifier};
+use aws_sdk_s3::types::{CompletedMultipartUpload, CompletedPart, Delete, ObjectCannedAcl, ObjectIdentifier};
 
 use crate::support::{SharedClient, code, enable_versioning, other_client, test_bucket, unique};
 
@@ -76,6 +76,23 @@ async fn an_imported_id_is_the_only_id_of_its_version() {
     let copy = client.copy_object().bucket(&bucket).key("copy").copy_source(format!("{bucket}/k?versionId={OLD}"));
     let copy = copy.send().await.unwrap();
     assert_eq!((copy.copy_source_version_id(), copy.version_id().unwrap().len()), (Some(OLD), 32));
+}
+
+#[tokio::test]
+async fn a_repeated_completion_answers_with_the_imported_id() {
+    let (client, bucket) = test_bucket().await;
+    enable_versioning(&client, &bucket).await;
+    let create = client.create_multipart_upload().bucket(&bucket).key("k").customize().mutate_request(|request| {
+        request.headers_mut().insert("x-amz-onggi-origin", format!("1000 {} {OLD}", inner_id(1000)));
+    });
+    let upload = create.send().await.unwrap().upload_id.unwrap();
+    let part = client.upload_part().bucket(&bucket).key("k").upload_id(&upload).part_number(1).body(vec![1_u8].into());
+    let part = CompletedPart::builder().part_number(1).set_e_tag(part.send().await.unwrap().e_tag).build();
+    let complete = client.complete_multipart_upload().bucket(&bucket).key("k").upload_id(&upload);
+    let complete = complete.multipart_upload(CompletedMultipartUpload::builder().parts(part).build());
+    for _ in 0..2 {
+        assert_eq!(complete.clone().send().await.unwrap().version_id(), Some(OLD));
+    }
 }
 
 #[tokio::test]

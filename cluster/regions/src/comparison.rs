@@ -11,6 +11,7 @@ use onggi_cluster::Result;
 use onggi_cluster::client::{MetadataClient, Route};
 use onggi_metadata::bucket;
 use onggi_metadata::id::{BucketId, OwnerKey, VersionId};
+use onggi_metadata::object::alias::VersionAlias;
 use onggi_metadata::object::query::{ListVersions, ListedVersion, VersionPage, VersionsAfter};
 use onggi_metadata::object::{self, VersionKind};
 use onggi_metadata::replication::{self, Destination, DestinationId};
@@ -52,7 +53,11 @@ pub struct ComparisonPage {
     pub different: Vec<NamedVersion>,
     /// Where the next page continues. `None`: this is the last page.
     pub next: Option<NamedVersion>,
+    /// Of the versions in the bucket that have one.
+    pub aliases: Aliases,
 }
+
+pub type Aliases = BTreeMap<NamedVersion, VersionAlias>;
 
 /// Key and version.
 pub type NamedVersion = (String, VersionId);
@@ -72,7 +77,10 @@ impl RegionComparison {
         let (owner, bucket, number, from) = (compared.owner, compared.bucket, compared.destination.0, after.clone());
         let read = move |view: &dyn MetadataView| local_versions(view, owner, bucket, number, from.clone());
         match self.metadata.read(Route::Owner(owner), read).await? {
-            Some(here) => Ok(compare(here, self.remote_versions(compared, after).await?)),
+            Some((here, aliases)) => {
+                let page = compare(here, self.remote_versions(compared, after).await?);
+                Ok(ComparisonPage { aliases, ..page })
+            }
             None => Ok(ComparisonPage::default()),
         }
     }
@@ -101,7 +109,7 @@ fn local_versions(
     bucket: BucketId,
     number: DestinationId,
     after: Option<NamedVersion>,
-) -> Result<Option<LocalVersions>> {
+) -> Result<Option<(LocalVersions, Aliases)>> {
     let Some(rules) = replication::query::replication(view, owner, bucket)? else {
         return Ok(None);
     };
@@ -111,7 +119,11 @@ fn local_versions(
         let is_wanted = is_sent && rules.want_at(number, &listed.key, &listed.record.kind);
         (known(listed), is_wanted)
     };
-    Ok(Some(LocalVersions { more: page.next.is_some(), versions: page.versions.into_iter().map(with_wish).collect() }))
+    let alias =
+        |listed: &ListedVersion| Some(((listed.key.clone(), listed.record.version), listed.record.options.alias()?));
+    let aliases: Aliases = page.versions.iter().filter_map(alias).collect();
+    let versions = page.versions.into_iter().map(with_wish).collect();
+    Ok(Some((LocalVersions { more: page.next.is_some(), versions }, aliases)))
 }
 
 /// Returns a page of the versions in a destination bucket, for the comparison with the source.

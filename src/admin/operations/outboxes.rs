@@ -4,6 +4,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use bytes::Bytes;
 use onggi_cluster::id::VersionId;
+use onggi_cluster::metadata::object::alias::{VersionAlias, id_text};
 use onggi_cluster::metadata::replication::{DeadLetterRecord, Destination};
 use onggi_regions::{DriveInRegion, NamedVersion};
 use onggi_services::replication::outbox::OutboxStatus;
@@ -60,10 +61,10 @@ fn outbox(status: OutboxStatus) -> Outbox {
     }
 }
 
-fn letter(record: DeadLetterRecord) -> DeadLetter {
+fn letter((record, alias): (DeadLetterRecord, Option<VersionAlias>)) -> DeadLetter {
     DeadLetter {
         key: record.row.key,
-        version_id: record.row.version.to_string(),
+        version_id: id_text(record.row.version, false, alias),
         reason: record.reason,
         given_up_ms: record.given_up_ms,
     }
@@ -81,14 +82,18 @@ pub async fn compare_outbox(
     let destination = Destination { region, bucket: destination };
     let compared = api.services.outboxes.compared(&BucketName::parse(&bucket)?, &destination).await?;
     let page = api.comparison.page(&compared, after).await.map_err(Error::from)?;
-    let version = |(key, version): NamedVersion| ObjectVersion { key, version_id: version.to_string() };
+    let aliases = page.aliases;
+    let version = |named: NamedVersion| {
+        let version_id = id_text(named.1, false, aliases.get(&named).copied());
+        ObjectVersion { key: named.0, version_id }
+    };
     let versions = |named: Vec<NamedVersion>| named.into_iter().map(version).collect();
     Ok(Json(ComparedOutbox {
         versions_seen: page.seen,
         missing: versions(page.missing),
         extra: versions(page.extra),
         different: versions(page.different),
-        next: page.next.map(version),
+        next: page.next.map(|(key, version)| ObjectVersion { key, version_id: version.to_string() }),
     }))
 }
 

@@ -1,9 +1,10 @@
 //! Common view of the keys of a bucket, whether it has objects or is the bucket of a drive.
 //! Owns: which of the two is read. In a drive's bucket, a key is a path, and a key that ends with a slash is a folder.
 
-use onggi_cluster::id::{OwnerKey, VersionId};
+use onggi_cluster::id::{BucketId, OwnerKey, VersionId};
 use onggi_cluster::metadata::bucket::{BucketRecord, Versioning};
 use onggi_cluster::metadata::key::{BucketSpace, TreeSpace};
+use onggi_cluster::metadata::object::alias::VersionAlias;
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::lock::ObjectLock;
 use onggi_cluster::metadata::object::query::{ListObjects, ListVersions, ObjectPage, VersionPage};
@@ -45,6 +46,18 @@ pub(crate) fn is_drive(bucket: &BucketRecord) -> bool {
 
 pub(crate) fn tree_of(owner: OwnerKey, bucket: &BucketRecord) -> TreeSpace {
     TreeSpace(BucketSpace::new(owner, bucket.id))
+}
+
+/// For an id from a record that has no alias. `None`: the version has none, or is gone.
+pub(crate) fn alias_of(
+    view: &dyn MetadataView,
+    owner: OwnerKey,
+    bucket: BucketId,
+    key: &str,
+    version: VersionId,
+) -> onggi_cluster::Result<Option<VersionAlias>> {
+    let found = object::query::version(view, owner, bucket, key, VersionSelector::Id(version))?;
+    Ok(found.and_then(|(record, _)| record.options.alias()))
 }
 
 /// The selected version of a key, and whether it is the latest.

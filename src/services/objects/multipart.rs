@@ -264,7 +264,8 @@ impl MultipartService {
         // A repeated request finds no upload.
         let is_told = upload.as_ref().is_some_and(|upload| upload.options.origin.is_none());
         let watched = live.key_if_watched(&in_bucket.bucket, target.target.key.as_str()).filter(|_| is_told);
-        let alias = upload.as_ref().and_then(|upload| upload.options.alias());
+        let mut alias = upload.as_ref().and_then(|upload| upload.options.alias());
+        let repeated_key = upload.is_none().then(|| target.target.key.as_str().to_owned());
         if let (Some(sent), Some(upload)) = (&options.customer_key, &upload) {
             CustomerKey::check(Some(sent), upload.options.customer_key.as_ref())?;
         }
@@ -298,6 +299,13 @@ impl MultipartService {
                     watched,
                     &written,
                 );
+                if let Some(key) = repeated_key {
+                    let (owner, bucket, version) = (in_bucket.owner, in_bucket.bucket.id, written.version);
+                    let read = self
+                        .metadata
+                        .read_owner(owner, move |view| bucket_view::alias_of(view, owner, bucket, &key, version));
+                    alias = Box::pin(read).await?;
+                }
                 Ok(Written { expiry: expiry(&written), object: written, encryption, alias })
             }
             outcome => Err(Error::unexpected(outcome)),

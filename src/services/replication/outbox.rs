@@ -8,6 +8,7 @@ use onggi_cluster::id::{BucketId, OwnerKey, UserId};
 use onggi_cluster::metadata::account;
 use onggi_cluster::metadata::bucket::{self, BucketRecord};
 use onggi_cluster::metadata::key::BucketSpace;
+use onggi_cluster::metadata::object::alias::VersionAlias;
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::replication::{
@@ -20,6 +21,7 @@ use crate::error::{Error, Result};
 use crate::fresh;
 use crate::metadata_access::MetadataAccess;
 use crate::name::BucketName;
+use crate::objects::bucket_view;
 
 /// Dead letters that are shown for a destination, and that one command sends again.
 const LETTERS_SHOWN_MAX: usize = 100;
@@ -47,8 +49,8 @@ pub struct OutboxStatus {
     pub resync: Option<ResyncRecord>,
     /// Versions and delete markers in the bucket, which a resync examines.
     pub versions: u64,
-    /// The oldest dead letters.
-    pub dead_letters: Vec<DeadLetterRecord>,
+    /// The oldest dead letters, with the aliases of their versions.
+    pub dead_letters: Vec<(DeadLetterRecord, Option<VersionAlias>)>,
 }
 
 /// A bucket with rules.
@@ -171,6 +173,10 @@ fn statuses(
     let space = BucketSpace::new(owner, bucket);
     let counts = replication::query::outbox_counts(view, space)?;
     let counters = bucket::query::counters(view, owner, bucket)?;
+    let with_alias = |(_, letter): (u64, DeadLetterRecord)| {
+        let alias = bucket_view::alias_of(view, owner, bucket, &letter.row.key, letter.row.version);
+        alias.map(|alias| (letter, alias))
+    };
     let status = |known: &RuleDestination| -> onggi_cluster::Result<_> {
         let number = known.id;
         let counts = counts.iter().find(|(known, _)| *known == number).map(|(_, counts)| counts.clone());
@@ -186,7 +192,7 @@ fn statuses(
             lag_ms: oldest.first().map_or(0, |(_, row)| fresh::unix_ms().saturating_sub(row.since_ms)),
             resync: replication::query::resync(view, space, number)?,
             versions: counters.versions + counters.delete_markers,
-            dead_letters: letters.into_iter().map(|(_, letter)| letter).collect(),
+            dead_letters: letters.into_iter().map(with_alias).collect::<onggi_cluster::Result<_>>()?,
         })
     };
     let mut shown = Vec::new();

@@ -3,9 +3,11 @@
 use onggi_metadata::id::VersionId;
 use onggi_metadata::object::alias::VersionAlias;
 use onggi_metadata::object::import::{Origin, OriginId};
+use onggi_metadata::replication::DestinationId;
 use onggi_storage_engine::format::Level;
 
 use crate::region_test::*;
+use crate::{Compared, RegionComparison};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_alias_follows_its_version() {
@@ -21,6 +23,13 @@ async fn an_alias_follows_its_version() {
     here.change(OwnerChange::ImportMarker { bucket: BUCKET, key: "k".to_owned(), origin }).await;
     here.wait_until_sent().await;
     assert_eq!(there_region.versions(BUCKET).await[0].record.options.alias(), Some(alias));
+
+    // A comparison with an empty bucket can name what is missing as clients know it.
+    let destination = (DestinationId(1), Destination { region: String::new(), bucket: "c".to_owned() });
+    let compared = Compared { owner: owner(), owner_name: String::new(), bucket: BUCKET, destination };
+    let comparison = RegionComparison::new(here.cluster.metadata(), Arc::new(NoRegions));
+    let page = comparison.page(&compared, None).await.expect("compares");
+    assert_eq!(page.aliases[&page.missing[0]], alias);
     here.stop().await;
     there_region.stop().await;
 }
