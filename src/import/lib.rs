@@ -238,6 +238,9 @@ impl Import<'_> {
                 self.copy(source, source, self.to, None).await?;
                 // It might refuse what is still to come.
                 let is_complete = self.report.failed() == failed_before;
+                if !is_complete && directory.settings(source).await?.quota_bytes.is_some() {
+                    self.report.note(source, "its quota waits for a run with no failure");
+                }
                 return if is_complete { directory.copy_quota(self.admin, source).await } else { Ok(()) };
             }
         };
@@ -295,7 +298,15 @@ impl Import<'_> {
                 document.name != LISTING && document.children.iter().any(|rule| !rule.children.is_empty())
             };
             let document = self.from.document(source, setting).await.ok().flatten();
-            if document.is_some_and(has_rules) && !(setting == "lifecycle" && takes_rules) {
+            if !document.is_some_and(has_rules) {
+                continue;
+            }
+            let is_taken = match setting {
+                // A takeover has MinIO's webhooks, under their names.
+                "notification" => self.report.is_observed() && self.setting(bucket, setting).await.is_ok(),
+                _ => setting == "lifecycle" && takes_rules,
+            };
+            if !is_taken {
                 self.report.note(source, note);
             }
         }

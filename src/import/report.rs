@@ -70,6 +70,10 @@ impl Report {
         }
     }
 
+    pub fn is_observed(&self) -> bool {
+        self.observer.is_some()
+    }
+
     pub fn needs_bucket(&self, name: &str) -> bool {
         self.observer.as_ref().is_none_or(|observer| observer.needs_bucket(name))
     }

@@ -71,6 +71,10 @@ impl Secrets {
         Key::of(&opened.context("MINIO_KMS_SECRET_KEY does not open it")?)
     }
 
+    pub(crate) fn lacks_key_for(&self, file: &[u8]) -> bool {
+        self.kms_key.is_none() && kms_envelope(file).is_some()
+    }
+
     /// Returns the JSON in one of MinIO's own files, however it is encrypted. Errors never quote it.
     pub(crate) fn open_json(&self, path: &str, file: &[u8]) -> Result<Value> {
         if let Ok(json) = serde_json::from_slice(file) {

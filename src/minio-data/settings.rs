@@ -1,4 +1,5 @@
-//! The settings of a bucket, and the list of pools. Each is a file with two format numbers and a MessagePack map.
+//! The server's settings, which are JSON. Those of a bucket and the list of pools are two format numbers and a
+//! MessagePack map each.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +19,7 @@ const DOCUMENTS: [(&str, &str, &str); 8] = [
     ("tagging", "TaggingConfigXML", "tagging.xml"),
     ("versioning", "VersioningConfigXML", "versioning.xml"),
 ];
+const CONFIG: &str = "config/config.json";
 /// What the flag `LockEnabled` of older releases stands for.
 const OF_LOCKS: [(&str, &str); 2] = [
     (
@@ -35,6 +37,20 @@ pub struct Settings {
 }
 
 impl Data {
+    /// Returns what `mc admin config` shows: subsystems, their targets, and a list of `key` and `value` for each.
+    pub fn config(&self) -> Result<serde_json::Value> {
+        let json = self.document(CONFIG)?.map(|file| self.secrets.open_json(CONFIG, &file));
+        Ok(json.transpose()?.unwrap_or_default())
+    }
+
+    /// Fails if the settings show that the root password or the KMS key is not MinIO's. No KMS key is not a wrong one.
+    pub fn check_secrets(&self) -> Result<()> {
+        match self.document(CONFIG) {
+            Ok(Some(file)) if !self.secrets.lacks_key_for(&file) => self.secrets.open_json(CONFIG, &file).map(drop),
+            _ => Ok(()),
+        }
+    }
+
     pub fn settings(&self, bucket: &str) -> Result<Settings> {
         let file = self.document(&format!("buckets/{bucket}/.metadata.bin"))?;
         let all = file.map(|file| map_in(&file).context("its .metadata.bin is damaged")).transpose()?;

@@ -138,6 +138,11 @@ impl Setup {
             );
         }
         self.hosts.iter().try_for_each(Hosts::note_start)?;
+        // Before the takeover, because the notifications of its buckets name them.
+        for Webhook { name, url, token } in &self.webhooks {
+            let set = services.notifications.set_target(name.clone(), url.clone(), token.as_ref());
+            set.await.with_context(|| format!("add webhook {name}"))?;
+        }
         if let Some(takeover) = &self.takeover {
             // MinIO's buckets come first, because one that is declared here would lack its lock, or be public.
             if takeover.progress().is_some() {
@@ -151,10 +156,6 @@ impl Setup {
         let root = Principal::new(services.identity.user(UserId::ROOT).await?, String::new());
         for bucket in &self.buckets {
             bucket.create(services, &root).await.with_context(|| format!("create bucket {}", bucket.name))?;
-        }
-        for Webhook { name, url, token } in &self.webhooks {
-            let set = services.notifications.set_target(name.clone(), url.clone(), token.as_ref());
-            set.await.with_context(|| format!("add webhook {name}"))?;
         }
         if let Some(name) = &self.named_key
             && !has_key(services, name).await?

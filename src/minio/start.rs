@@ -21,7 +21,7 @@ use crate::hosts::Hosts;
 use crate::setup::{DEFAULT_CREDENTIAL, NewBucket, Setup};
 use crate::start::environment::Environment;
 use crate::start::volumes::{Several, Volumes};
-use crate::takeover::{self, Takeover};
+use crate::takeover::{self, Takeover, config};
 
 /// Onggi's files lie in this folder of each directory. No bucket can have its name.
 pub const OWN_FOLDER: &str = ".onggi";
@@ -112,6 +112,20 @@ impl Start {
     }
 
     fn new(arguments: Arguments, variables: Vec<(String, String)>) -> Result<Self> {
+        let mut inherited = Vec::new();
+        Self::translate(arguments, variables, &mut inherited).map_err(|error| {
+            let text = format!("{error:#}");
+            match inherited.iter().find(|name| text.contains(name.as_str())) {
+                Some(name) => error.context(format!(
+                    "{name} stands for a setting of `mc admin config`; to override that, set the variable to `off` or `on`"
+                )),
+                None => error,
+            }
+        })
+    }
+
+    /// `inherited` gets the names of the variables that stand for settings in MinIO's files.
+    fn translate(arguments: Arguments, variables: Vec<(String, String)>, inherited: &mut Vec<String>) -> Result<Self> {
         let (mut environment, mut settings) = (Environment::new(&variables)?, Settings::default());
         let volumes = environment.take("MINIO_VOLUMES").unwrap_or_default();
         let patterns: Vec<&str> = match arguments.directories.is_empty() {
@@ -133,6 +147,11 @@ impl Start {
         let certs = arguments.certs_dir.clone().or(home.map(|home| home.join("certs"))).unwrap_or_default();
         let is_plain = listen(&arguments, s3, &certs, &mut environment, &mut settings)?;
         let mut ignored = Vec::new();
+        if several.is_none() && directories.iter().any(|directory| onggi_minio_data::holds_data(directory)) {
+            let config = config::Config::read(&directories, environment.secrets()?);
+            *inherited = environment.add_defaults(config.variables);
+            ignored.extend(config.ignored);
+        }
         let authority = outside::authorities(&certs, &mut settings, &mut ignored)?;
         let mut setup = match several {
             None => environment.translate(data_dirs.len(), &mut settings)?,
@@ -156,15 +175,19 @@ impl Start {
         outside::audit(&mut environment, &mut settings, &mut ignored)?;
         let master_key = environment.master_key(&mut setup)?;
         setup.takeover = Takeover::find(&directories, setup.hosts.is_some(), environment.secrets()?)?;
+        if let Some(takeover) = &mut setup.takeover {
+            takeover.inherited.clone_from(inherited);
+        }
         setup.buckets.extend(match &setup.takeover {
             Some(takeover) => takeover.without_minios(folders(&directories[0], &mut Vec::new())),
             None => folders(&directories[0], &mut ignored),
         });
         let with_key = data_dirs.iter().find(|data_dir| Path::new(data_dir).join("master-key").exists());
         if let Some(data_dir) = with_key.filter(|_| master_key.is_some()) {
+            let of_takeover = setup.takeover.as_ref().map(Takeover::with_later_key).unwrap_or_default();
             bail!(
                 "MINIO_KMS_SECRET_KEY would not protect this store, which was first started without it, and has its \
-                 master key in {data_dir}: start without the variable, and see `onggi admin master-key`"
+                 master key in {data_dir}: start without the variable, and see `onggi admin master-key`{of_takeover}"
             );
         }
         ignored.extend(environment.rest()?);

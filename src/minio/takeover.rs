@@ -3,6 +3,7 @@
 //! Invariant: data is imported only into a store that no client has used, so nothing that was deleted comes back.
 
 mod capacity;
+pub mod config;
 mod record;
 pub mod removal;
 
@@ -50,8 +51,16 @@ const AMONG_HOSTS: &str = "a list of hosts cannot take it over, because an objec
 const INTO_USED_STORE: &str = "the store in .onggi has buckets, and did not take MinIO's data over. To take it over, move \
     the folder .onggi out of each directory. To keep the store, move all other folders out, and copy them in with `onggi \
     admin import --from-directory`";
+const WRONG_SECRETS: &str = "start with the root user, the password and the KMS key that MinIO had, or move \
+    .minio.sys/config out of each directory to do without its users and settings";
+const THE_REST: &str = "Once the cause is mended, `onggi admin import --from-directory DIR --with-users --with-lifecycle` \
+    copies the rest, and also brings back what was deleted here";
+const START_OVER: &str = "If no client has written to this store, remove the folder .onggi from each directory instead, \
+    and the takeover begins again with the key";
 
 pub struct Takeover {
+    /// The variables that this start has made from MinIO's settings.
+    pub inherited: Vec<String>,
     directories: Vec<PathBuf>,
     /// `None` if an earlier start has completed it.
     data: Option<Data>,
@@ -87,6 +96,12 @@ pub fn has_files(directory: &Path) -> bool {
     [SYSTEM, SYSTEM_REMOVED].iter().any(|folder| directory.join(folder).exists())
 }
 
+fn has_uploads(directory: &Path) -> bool {
+    let entries = |folder: PathBuf| std::fs::read_dir(folder).into_iter().flatten().flatten();
+    // MinIO leaves a key's folder behind when its upload ends.
+    entries(directory.join(SYSTEM).join("multipart")).any(|key| entries(key.path()).next().is_some())
+}
+
 impl Takeover {
     /// Returns `None` if MinIO never had these directories. Changes nothing.
     pub fn find(directories: &[PathBuf], is_among_hosts: bool, secrets: Secrets) -> Result<Option<Self>> {
@@ -106,12 +121,16 @@ impl Takeover {
                 let holds = format!("{} holds MinIO's data", directory.display());
                 ensure!(!is_among_hosts, "{holds}, and {AMONG_HOSTS}");
                 ensure!(record.as_ref().is_none_or(|record| !trace.is_after(&record.trace)), RAN_MEANWHILE);
-                Some(Data::open(directories, secrets).with_context(|| format!("{holds}, which cannot be read"))?)
+                let data =
+                    Data::open(directories, secrets).with_context(|| format!("{holds}, which cannot be read"))?;
+                // Before the store is made, because a wrong key would become its master key.
+                data.check_secrets().with_context(|| format!("{holds}: {WRONG_SECRETS}"))?;
+                Some(data)
             }
         };
         let done = record.as_ref().map(|record| record.done).unwrap_or_default();
         let state = Arc::new(Mutex::new(State { record, done }));
-        Ok(Some(Self { directories: directories.to_vec(), data, trace, state }))
+        Ok(Some(Self { inherited: Vec::new(), directories: directories.to_vec(), data, trace, state }))
     }
 
     /// Returns those folders of the first directory that were made for Onggi, and not by MinIO.
@@ -130,23 +149,33 @@ impl Takeover {
         self.state.lock().progress()
     }
 
+    /// Returns further sentences for a start that has the KMS key which the first one lacked.
+    pub fn with_later_key(&self) -> String {
+        match self.directories.iter().any(|directory| directory.join(SYSTEM).exists()) {
+            true => format!(". What MinIO has encrypted was not taken over. {THE_REST}. {START_OVER}"),
+            false => String::new(),
+        }
+    }
+
     pub fn warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::new();
-        if let Some(record) = self.state.lock().record.as_ref().filter(|record| record.is_complete) {
+        let (mut warnings, record) = (Vec::new(), self.state.lock().record.clone());
+        if let Some(record) = record.filter(|record| record.is_complete) {
             if record.done.failed > 0 {
                 let (failed, report) = (counted(record.done.failed, "item", "items"), record.report.display());
-                warnings.push(format!("{failed} of MinIO's data could not be taken over: see {report}"));
+                warnings.push(format!("{failed} of MinIO's data could not be taken over: see {report}. {THE_REST}"));
             }
-            warnings.extend(self.trace.is_after(&record.trace).then(|| RAN_AFTERWARDS.to_owned()));
+            // Read anew, because MinIO may be running.
+            warnings.extend(Trace::of(&self.directories).is_after(&record.trace).then(|| RAN_AFTERWARDS.to_owned()));
         }
         // The removal of the files says that the operator knows.
         warnings.retain(|_| self.directories.iter().any(|directory| has_files(directory)));
         warnings
     }
 
-    /// Gives the record to disks that are new, or were away.
+    /// Gives the record to disks that are new, or were away, and notes the settings that still come from MinIO's files.
     pub fn copy_record(&self) {
         let record = self.state.lock().record.clone();
+        let record = record.map(|record| Record { inherited: self.inherited.clone(), ..record });
         if let Some(Err(error)) = record.map(|record| record.write(&self.directories)) {
             tracing::warn!(error = format!("{error:#}"), "cannot copy the record of the takeover");
         }
@@ -182,7 +211,7 @@ impl Takeover {
             versions,
             bytes,
             failed,
-            "MinIO's data is taken over, but not what `mc admin config` has set. Its files are unchanged; `onggi admin \
+            "MinIO's data is taken over, but no tuning of `mc admin config`. Its files are unchanged; `onggi admin \
              remove-minio-files` frees their space"
         );
         Ok(())
@@ -194,10 +223,15 @@ impl Takeover {
         let report = Mutex::new(Report::open(&self.report_file())?);
         let run = Arc::new(Run { directories: self.directories.clone(), state: self.state.clone(), before, report });
         tracing::info!("the node is not ready: {}", self.progress().unwrap_or_default());
+        if self.directories.iter().any(|directory| has_uploads(directory)) {
+            run.told("unfinished multipart uploads are left out", false);
+        }
         let counts = onggi_import::from_directories(admin, store, data.clone(), run.clone()).await?;
         ensure!(!Trace::of(&self.directories).is_after(&self.trace), RAN_MEANWHILE);
         run.save(&counts, |record| {
             record.is_complete = true;
+            record.disks = record::own_folders(&self.directories).count();
+            record.inherited.clone_from(&self.inherited);
             record.buckets = data.buckets().iter().cloned().collect();
         })?;
         Ok(before.with(&counts))

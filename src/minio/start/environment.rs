@@ -56,6 +56,7 @@ pub struct Environment {
     own_root: Option<(String, String)>,
     /// What `root` has read from MinIO's variables. A file is read only once, because it may be a pipe.
     minios_root: Option<(String, String)>,
+    root: Option<KeyPair>,
     kms_key: Option<String>,
 }
 
@@ -68,6 +69,7 @@ impl Environment {
             home: value("HOME"),
             own_root,
             minios_root: None,
+            root: None,
             kms_key: None,
         };
         if let Some(path) = environment.take("MINIO_CONFIG_ENV_FILE") {
@@ -76,6 +78,16 @@ impl Environment {
         }
         environment.variables.retain(|name, value| name.starts_with("MINIO_") && !value.is_empty());
         Ok(environment)
+    }
+
+    /// Adds the variables that are not set, and returns their names.
+    pub fn add_defaults(&mut self, mut defaults: Vec<(String, String)>) -> Vec<String> {
+        let is_region = |name: &str| ["MINIO_REGION", "MINIO_REGION_NAME", "MINIO_SITE_REGION"].contains(&name);
+        let has_region = self.variables.keys().any(|name| is_region(name));
+        defaults.retain(|(name, _)| !(self.variables.contains_key(name) || (has_region && is_region(name))));
+        let names = defaults.iter().map(|(name, _)| name.clone()).collect();
+        self.variables.extend(defaults);
+        names
     }
 
     pub fn home(&self) -> Option<&str> {
@@ -162,6 +174,9 @@ impl Environment {
     }
 
     fn root(&mut self) -> Result<KeyPair> {
+        if let Some(root) = &self.root {
+            return Ok(root.clone());
+        }
         let user = self.secret("MINIO_ROOT_USER")?.or(self.secret("MINIO_ACCESS_KEY")?);
         let password = self.secret("MINIO_ROOT_PASSWORD")?.or(self.secret("MINIO_SECRET_KEY")?);
         let (user, password) = match (user, password) {
@@ -171,11 +186,19 @@ impl Environment {
             }
             _ => bail!("MINIO_ROOT_USER and MINIO_ROOT_PASSWORD belong together: set both"),
         };
-        key_pair(user, password, ["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"]).map_err(anyhow::Error::msg)
+        let root = key_pair(user, password, ["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"]).map_err(anyhow::Error::msg)?;
+        Ok(self.root.insert(root).clone())
     }
 
-    /// Returns what opens MinIO's files, after `translate` and `master_key`.
-    pub fn secrets(&self) -> Result<Secrets> {
+    fn read_kms_key(&mut self) -> Result<()> {
+        self.kms_key = self.secret("MINIO_KMS_SECRET_KEY")?.or(self.kms_key.take());
+        Ok(())
+    }
+
+    /// Returns what opens MinIO's files.
+    pub fn secrets(&mut self) -> Result<Secrets> {
+        self.root()?;
+        self.read_kms_key()?;
         let given = self.minios_root.as_ref().map(|(user, password)| (user.as_str(), password.as_str()));
         let (user, password) = given.unwrap_or((DEFAULT_CREDENTIAL, DEFAULT_CREDENTIAL));
         Secrets::new(user, password, self.kms_key.as_deref())
@@ -184,8 +207,6 @@ impl Environment {
     /// The same for a command that starts no node.
     pub fn only_secrets(mut self) -> Result<Secrets> {
         self.own_root = None;
-        self.root()?;
-        self.kms_key = self.secret("MINIO_KMS_SECRET_KEY")?;
         self.secrets()
     }
 
@@ -244,7 +265,7 @@ impl Environment {
 
     /// As in MinIO, the disks are then useless without the variable.
     pub fn master_key(&mut self, setup: &mut Setup) -> Result<Option<Secret>> {
-        self.kms_key = self.secret("MINIO_KMS_SECRET_KEY")?;
+        self.read_kms_key()?;
         let Some(value) = &self.kms_key else { return Ok(None) };
         let parsed = value.split_once(':').and_then(|(name, key)| Some((name, STANDARD.decode(key).ok()?)));
         let parsed = parsed.filter(|(name, key)| is_key_name(name) && key.len() == 32);

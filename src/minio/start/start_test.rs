@@ -37,6 +37,22 @@ fn only_minios_starts_are_taken() {
 }
 
 #[test]
+fn minios_settings_are_defaults_for_its_variables() {
+    let disk = tempfile::tempdir().unwrap();
+    let system = disk.path().join(".minio.sys");
+    let config = r#"{"site": {"_": [{"key": "region", "value": "eu-1"}]},
+        "api": {"_": [{"key": "root_access", "value": "off"}]}}"#;
+    std::fs::create_dir_all(system.join("config")).unwrap();
+    std::fs::write(system.join("format.json"), r#"{"format":"fs"}"#).unwrap();
+    std::fs::write(system.join("config/config.json"), config).unwrap();
+    let command = format!("minio server {} --address 127.0.0.1:1", disk.path().display());
+    assert!(check(&command, &[]).starts_with("MINIO_API_ROOT_ACCESS stands for a setting of `mc admin config`"));
+    let access = ("MINIO_API_ROOT_ACCESS", "on");
+    assert!(check(&command, &[access]).contains("s3.region = eu-1"));
+    assert!(check(&command, &[access, ("MINIO_REGION", "own")]).contains("s3.region = own"));
+}
+
+#[test]
 fn arguments_and_variables_become_settings() {
     let variables = [
         ("MINIO_DOMAIN", "a.example,b.example"),

@@ -32,6 +32,10 @@ pub struct Record {
     pub is_complete: bool,
     /// MinIO's. Empty until it is complete.
     pub buckets: BTreeSet<String>,
+    /// How many the store had at the end.
+    pub disks: usize,
+    /// The variables that the last start has made from MinIO's settings.
+    pub inherited: Vec<String>,
 }
 
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]

@@ -7,16 +7,18 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use onggi_base::text::counted;
 use onggi_client::output;
 use onggi_minio_data::ellipses;
 use serde_json::Value;
 
-use crate::takeover::record::{Record, Trace};
-use crate::takeover::{SYSTEM, SYSTEM_REMOVED, has_files};
+use crate::takeover::record::{Record, Trace, own_folders};
+use crate::takeover::{SYSTEM, SYSTEM_REMOVED, has_files, has_uploads};
 
+/// Each disk of a store has this file.
+const METADATA: &str = "rocks/CURRENT";
 const NAMED_MAX: usize = 20;
 
 #[derive(Debug, Args)]
@@ -24,7 +26,7 @@ pub struct RemoveArguments {
     /// The directories of `minio server`, like /data or /disk{1...4}
     #[arg(value_name = "DIR", required = true)]
     pub directories: Vec<String>,
-    /// Also if something could not be taken over, or MinIO has run since; that data is lost
+    /// Also if something was not taken over, or has changed since; that data is lost
     #[arg(long)]
     pub force: bool,
 }
@@ -43,13 +45,20 @@ pub fn remove_files(arguments: &RemoveArguments, json: bool) -> Result<()> {
 
 /// Returns a sentence for the operator.
 pub fn remove(arguments: &RemoveArguments) -> Result<String> {
-    let mut checked = Vec::new();
+    let (mut directories, mut checked) = (Vec::new(), Vec::new());
     for pattern in &arguments.directories {
-        for directory in ellipses::expand(pattern)?.into_iter().map(PathBuf::from) {
-            let record = check(&directory, arguments.force).with_context(|| directory.display().to_string())?;
-            checked.extend(record.map(|record| (directory, record)));
+        for directory in ellipses::expand(pattern)? {
+            directories.push(fs::canonicalize(&directory).with_context(|| directory.clone())?);
         }
     }
+    directories.sort();
+    directories.dedup();
+    let disks = own_folders(&directories).filter(|folder| folder.join(METADATA).exists()).count();
+    for directory in directories {
+        let record = check(&directory, disks, arguments.force).with_context(|| directory.display().to_string())?;
+        checked.extend(record.map(|record| (directory, record)));
+    }
+    let had_uploads = checked.iter().any(|(directory, _)| has_uploads(directory));
     // First on all disks, so that no MinIO serves what is half removed.
     for (directory, _) in &checked {
         retire(directory).with_context(|| format!("rename {}", directory.join(SYSTEM).display()))?;
@@ -59,6 +68,9 @@ pub fn remove(arguments: &RemoveArguments) -> Result<String> {
         removal.directory(directory, record).with_context(|| directory.display().to_string())?;
     }
     let mut sentence = format!("removed {} of MinIO's files", output::bytes(removal.bytes));
+    if had_uploads {
+        sentence += ", with its unfinished uploads";
+    }
     if removal.kept > 0 {
         let kept = counted(removal.kept, "file that is", "files that are");
         sentence += &format!("; kept {kept} not MinIO's or newer than the takeover: {}", removal.named.join(", "));
@@ -66,8 +78,8 @@ pub fn remove(arguments: &RemoveArguments) -> Result<String> {
     Ok(sentence)
 }
 
-/// Returns `None` if nothing is left to remove.
-fn check(directory: &Path, is_forced: bool) -> Result<Option<Record>> {
+/// Returns `None` if nothing is left to remove. `disks`: how many of the store's were named, and are there.
+fn check(directory: &Path, disks: usize, is_forced: bool) -> Result<Option<Record>> {
     fs::read_dir(directory)?;
     if !has_files(directory) {
         return Ok(None);
@@ -87,7 +99,48 @@ fn check(directory: &Path, is_forced: bool) -> Result<Option<Record>> {
         is_forced || !Trace::of(&alone).is_after(&record.trace),
         "MinIO has run on it after the takeover, and its changes would be lost: import them, and pass --force"
     );
+    if is_forced {
+        return Ok(Some(record));
+    }
+    ensure!(
+        disks >= record.disks,
+        "the data was copied to {}, and the store is on {disks} of these directories, so MinIO's files may be the only \
+         copy: name all directories, or pass --force",
+        counted(record.disks as u64, "disk", "disks")
+    );
+    ensure!(
+        record.inherited.is_empty(),
+        "settings of `mc admin config` would be lost: restart the server with {}, or pass --force",
+        record.inherited.join(", ")
+    );
+    // A removal that was killed has changed the folders itself.
+    let with_folders = directory.join(SYSTEM).exists();
+    for bucket in &record.buckets {
+        if let Some(path) = first_changed(&directory.join(bucket), &record, with_folders)? {
+            bail!("{} has changed since the takeover began: copy what is new, and pass --force", path.display());
+        }
+    }
     Ok(Some(record))
+}
+
+/// By the time that no program can set, and that a move changes too.
+fn is_newer(file: &Metadata, record: &Record) -> bool {
+    i128::from(file.ctime()) * 1_000_000_000 + i128::from(file.ctime_nsec()) > i128::from(record.began_ns)
+}
+
+fn first_changed(path: &Path, record: &Record, with_folders: bool) -> io::Result<Option<PathBuf>> {
+    let found = match fs::symlink_metadata(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        found => found?,
+    };
+    if found.is_dir() {
+        for entry in fs::read_dir(path)? {
+            if let Some(changed) = first_changed(&entry?.path(), record, with_folders)? {
+                return Ok(Some(changed));
+            }
+        }
+    }
+    Ok(((with_folders || !found.is_dir()) && is_newer(&found, record)).then(|| path.to_owned()))
 }
 
 fn retire(directory: &Path) -> io::Result<()> {
@@ -109,9 +162,7 @@ impl Removal {
         // Each plain file was an object, unless it came or changed later.
         let is_plain = format["format"] == "fs";
         let is_minios = |path: &Path, file: &Metadata| match is_plain {
-            true => {
-                i128::from(file.ctime()) * 1_000_000_000 + i128::from(file.ctime_nsec()) <= i128::from(record.began_ns)
-            }
+            true => !is_newer(file, record),
             false => is_metadata(path) || is_part(path),
         };
         for bucket in record.buckets.iter().filter(|name| !name.starts_with('.') && !name.contains('/')) {

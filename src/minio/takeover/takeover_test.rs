@@ -6,6 +6,7 @@ use onggi_minio_data::{Secrets, Size};
 use tempfile::TempDir;
 
 use crate::setup::NewBucket;
+use crate::takeover::config::Config;
 use crate::takeover::record::{Done, Record, Trace};
 use crate::takeover::removal::{RemoveArguments, remove};
 use crate::takeover::{SYSTEM, SYSTEM_REMOVED, Takeover, capacity};
@@ -54,7 +55,8 @@ impl Disk {
 }
 
 fn complete() -> Record {
-    Record { is_complete: true, buckets: ["jars".to_owned(), "empty".to_owned()].into(), ..Record::default() }
+    let buckets = ["jars".to_owned(), "empty".to_owned()].into();
+    Record { is_complete: true, began_ns: u64::MAX, buckets, ..Record::default() }
 }
 
 fn names_in(folder: &Path) -> Vec<String> {
@@ -130,9 +132,54 @@ fn a_plain_file_is_removed_only_if_it_is_older_than_the_takeover() {
     for (began_ns, stays) in [(0, true), (u64::MAX, false)] {
         let disk = Disk::new(PLAIN, &["jars/a/b"]);
         disk.keep(Record { began_ns, ..complete() });
-        disk.remove(false);
+        disk.remove(true);
         assert_eq!(disk.path("jars").exists(), stays);
     }
+}
+
+#[test]
+fn nothing_is_removed_while_it_may_be_the_only_copy() {
+    let disk = Disk::new(ERASURE, &["jars/k/xl.meta", PART]);
+    disk.keep(Record { began_ns: 0, ..complete() });
+    assert!(disk.remove(false).contains("has changed since the takeover began"));
+    disk.keep(Record { inherited: vec!["MINIO_SITE_REGION".to_owned()], ..complete() });
+    assert!(disk.remove(false).contains("restart the server with MINIO_SITE_REGION"));
+    disk.keep(Record { disks: 1, ..complete() });
+    assert!(disk.remove(false).contains("the store is on 0 of these"));
+    assert!(disk.path(PART).exists() && disk.path(SYSTEM).exists());
+    disk.write(".onggi/rocks/CURRENT", "x");
+    disk.write(".minio.sys/multipart/key/upload/part.1", "x");
+    assert!(disk.remove(false).ends_with("with its unfinished uploads"));
+}
+
+#[test]
+fn a_wrong_password_stops_the_start_before_the_takeover() {
+    let disk = Disk::new(PLAIN, &[".minio.sys/config/config.json"]);
+    assert!(disk.find(false).err().unwrap().contains("MINIO_ROOT_PASSWORD do not open it"));
+}
+
+#[test]
+fn a_minio_that_runs_beside_the_node_is_warned_of() {
+    let disk = Disk::new(ERASURE, &[]);
+    disk.keep(complete());
+    let takeover = disk.find(false).unwrap();
+    assert!(takeover.warnings().is_empty());
+    disk.run_minio();
+    assert!(takeover.warnings()[0].contains("MinIO has run"));
+}
+
+#[test]
+fn minios_settings_become_variables_or_are_named() {
+    let pair = |key: &str, value: &str| serde_json::json!([{ "key": key, "value": value }]);
+    let config = Config::of(&serde_json::json!({
+        "api": { "_": pair("cors_allow_origin", "*") },
+        "heal": { "_": null },
+        "notify_redis": { "_": pair("enable", "off"), "two": pair("enable", "on") },
+        "notify_webhook": { "_": pair("enable", "off"), "one": pair("endpoint", "url") },
+    }));
+    let variables: Vec<String> = config.variables.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    assert_eq!(variables, ["MINIO_NOTIFY_WEBHOOK_ENABLE_one=on", "MINIO_NOTIFY_WEBHOOK_ENDPOINT_one=url"]);
+    assert_eq!(config.ignored, ["`notify_redis:two` of `mc admin config` is not taken over"]);
 }
 
 #[test]

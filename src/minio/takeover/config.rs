@@ -1,0 +1,75 @@
+//! What `mc admin config` has set, as the variables that would say the same.
+//! It is read from MinIO's files at each start, so that its secrets are written nowhere else.
+
+use std::path::PathBuf;
+
+use onggi_minio_data::{Data, Secrets};
+use serde_json::Value;
+
+/// A target with one of these keys is in use, unless it is turned off.
+const ADDRESSES: [&str; 5] = ["endpoint", "endpoints", "url", "config_url", "server_addr"];
+const WEBHOOK: [&str; 4] = ["enable", "endpoint", "auth_token", "client_cert"];
+const OPENID: [&str; 8] =
+    ["config_url", "client_id", "client_secret", "claim_name", "claim_prefix", "role_policy", "scopes", "display_name"];
+
+#[derive(Default)]
+pub struct Config {
+    pub variables: Vec<(String, String)>,
+    /// One sentence each.
+    pub ignored: Vec<String>,
+}
+
+impl Config {
+    pub fn read(directories: &[PathBuf], secrets: Secrets) -> Self {
+        match Data::open(directories, secrets).and_then(|data| data.config()) {
+            Ok(json) => Self::of(&json),
+            Err(error) => {
+                let warning = format!("what `mc admin config` has set is ignored: {error:#}");
+                Self { variables: Vec::new(), ignored: vec![warning] }
+            }
+        }
+    }
+
+    pub fn of(json: &Value) -> Self {
+        let mut config = Self::default();
+        for (subsystem, targets) in json.as_object().into_iter().flatten() {
+            for (target, pairs) in targets.as_object().into_iter().flatten() {
+                config.add(subsystem, target, pairs);
+            }
+        }
+        config
+    }
+
+    fn add(&mut self, subsystem: &str, target: &str, pairs: &Value) {
+        let value = |key: &str| {
+            let pair = pairs.as_array().into_iter().flatten().find(|pair| pair["key"] == key);
+            pair.and_then(|pair| pair["value"].as_str()).unwrap_or("").to_owned()
+        };
+        let has = |keys: &[&str]| keys.iter().any(|key| !value(key).is_empty());
+        let is_in_use = value("enable") == "on" || (value("enable") != "off" && has(&ADDRESSES));
+        let keys: &[&str] = match subsystem {
+            "site" => &["region"],
+            "region" => &["name"],
+            "api" => &["cors_allow_origin", "root_access"],
+            "notify_webhook" | "audit_webhook" if is_in_use => &WEBHOOK,
+            "identity_openid" if is_in_use => &OPENID,
+            // They protect something, so their variables stop the start.
+            "policy_plugin" | "policy_opa" if is_in_use => &["url"],
+            "audit_kafka" if is_in_use => &["enable"],
+            _ => &[],
+        };
+        let ending = if target == "_" { String::new() } else { format!("_{target}") };
+        if keys.is_empty() && (is_in_use || has(&["standard"])) {
+            let name = if target == "_" { subsystem.to_owned() } else { format!("{subsystem}:{target}") };
+            self.ignored.push(format!("`{name}` of `mc admin config` is not taken over"));
+        }
+        for key in keys.iter().copied() {
+            let text = if key == "enable" { "on".to_owned() } else { value(key) };
+            let is_default =
+                matches!((key, text.as_str()), (_, "") | ("cors_allow_origin", "*") | ("root_access", "on"));
+            if !is_default {
+                self.variables.push((format!("MINIO_{subsystem}_{key}").to_ascii_uppercase() + &ending, text));
+            }
+        }
+    }
+}
