@@ -36,12 +36,12 @@ def server(tmp_path):
 
 
 @contextmanager
-def minio(disks, server, folder):
+def minio(disks, server, folder, *pools, **variables):
     port, console = free_ports(2)
     settings = SECRETS | {"MINIO_UPDATE": "off", "MINIO_BROWSER": "off", "MINIO_CI_CD": "1", "HOME": str(folder), "PATH": os.environ["PATH"]}
     settings |= {"MINIO_COMPRESSION_ENABLE": "on", "MINIO_COMPRESSION_ALLOW_ENCRYPTION": "on"}
-    settings |= {"MINIO_COMPRESSION_EXTENSIONS": ".log", "MINIO_COMPRESSION_MIME_TYPES": "none/none"}
-    command = ["minio", "server", "--address", f"127.0.0.1:{port}", "--console-address", f"127.0.0.1:{console}", disks]
+    settings |= {"MINIO_COMPRESSION_EXTENSIONS": ".log", "MINIO_COMPRESSION_MIME_TYPES": "none/none"} | variables
+    command = ["minio", "server", "--address", f"127.0.0.1:{port}", "--console-address", f"127.0.0.1:{console}", disks, *pools]
     url = f"http://127.0.0.1:{port}"
     with (folder / "minio.log").open("w") as log, subprocess.Popen(command, env=settings, stdout=log, stderr=log) as process:
         try:
@@ -120,6 +120,7 @@ def test_it_serves_what_minio_served(server, tmp_path, names):
     report = take_over(server, [disks / names], secrets=ROOT)
     assert {failure.split(":")[0] for failure in report["failures"]} == {"plain/compressed.log", "plain/encrypted", "sealed/parts"}
     assert all("MINIO_KMS_SECRET_KEY" in failure for failure in report["failures"])
+    assert "plain: its quota waits for a run with no failure" in report["notes"]
     assert any("lacks 1 of its 4 disks" in note for note in report["notes"]) == (names != "d1")
     report = take_over(server, [disks / names], "--with-users", "--with-lifecycle")
     assert [report[name] for name in ("failures", "copied", "unchanged", "access_keys")] == [[], 3, 13, 2]

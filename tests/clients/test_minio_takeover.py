@@ -9,6 +9,7 @@ import requests
 
 from minio_start import MinioStart
 from payload import MIB, payload
+from server import free_ports
 from test_iam import code_of
 from test_import import contents
 from test_import_directory import BUCKETS, ROOT, RULES, SECRETS, damage, files_in, fill, minio
@@ -118,6 +119,31 @@ def test_an_erasure_set_that_lacks_a_disk_is_taken_over_and_what_is_lost_is_name
     assert "not taken over: plain/blocks: part 1 is damaged" in (disks / "d1/.onggi/minio-takeover.log").read_text()
     assert "--force" in remove_files(disks / "d{1...4}").stderr
     assert (disks / "d4/plain/blocks").exists()
+
+
+def test_pools_are_taken_over_with_settings_and_notifications(tmp_path):
+    pools, origin = [str(tmp_path / f"{pool}{{1...2}}") for pool in "ab"], "https://app.example"
+    webhook = {"MINIO_NOTIFY_WEBHOOK_ENABLE_one": "on", "MINIO_NOTIFY_WEBHOOK_ENDPOINT_one": f"http://127.0.0.1:{free_ports(1)[0]}"}
+    rule = {"QueueArn": "arn:minio:sqs::one:webhook", "Events": ["s3:ObjectRemoved:*"]}
+    (tmp_path / "onggi").mkdir()
+    start = MinioStart(tmp_path / "onggi", pools, **SECRETS, **webhook)
+    with minio(pools[0], start, tmp_path, pools[1], **webhook) as move:
+        move.old.create_bucket(Bucket="plain")
+        for key in range(12):
+            move.old.put_object(Bucket="plain", Key=str(key), Body=b"jar")
+        move.old.put_bucket_notification_configuration(Bucket="plain", NotificationConfiguration={"QueueConfigurations": [rule]})
+        move.minio_admin().config_set("api", {"cors_allow_origin": origin})
+        served = contents(move.old, "plain")
+    with start:
+        new = start.endpoint.boto3()
+        assert contents(new, "plain") == served
+        (taken,) = new.get_bucket_notification_configuration(Bucket="plain")["QueueConfigurations"]
+        assert taken.items() >= rule.items()
+        for asking, allowed in [(origin, origin), ("https://other.example", None)]:
+            answer = requests.get(f"{start.endpoint.url}/plain/0", headers={"Origin": asking}, timeout=60)
+            assert answer.headers.get("Access-Control-Allow-Origin") == allowed
+    assert "name all directories" in remove_files(pools[0]).stderr
+    assert "MINIO_API_CORS_ALLOW_ORIGIN" in remove_files(*pools).stderr
 
 
 def test_plain_files_are_taken_over_once_there_is_space(tmp_path):

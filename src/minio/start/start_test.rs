@@ -53,6 +53,18 @@ fn minios_settings_are_defaults_for_its_variables() {
 }
 
 #[test]
+fn a_kms_key_that_comes_after_the_takeover_is_told_how_to_get_the_rest() {
+    let disk = tempfile::tempdir().unwrap();
+    for (folder, file) in [(".minio.sys", "format.json"), (".onggi", "master-key")] {
+        std::fs::create_dir(disk.path().join(folder)).unwrap();
+        std::fs::write(disk.path().join(folder).join(file), r#"{"format":"fs"}"#).unwrap();
+    }
+    let command = format!("minio server {} --address 127.0.0.1:1", disk.path().display());
+    let key = format!("kiln:{}=", "A".repeat(43));
+    assert!(check(&command, &[("MINIO_KMS_SECRET_KEY", key.as_str())]).contains("--from-directory"));
+}
+
+#[test]
 fn arguments_and_variables_become_settings() {
     let variables = [
         ("MINIO_DOMAIN", "a.example,b.example"),

@@ -106,7 +106,7 @@ fn check(directory: &Path, disks: usize, is_forced: bool) -> Result<Option<Recor
         disks >= record.disks,
         "the data was copied to {}, and the store is on {disks} of these directories, so MinIO's files may be the only \
          copy: name all directories, or pass --force",
-        counted(record.disks as u64, "disk", "disks")
+        counted(record.disks, "disk", "disks")
     );
     ensure!(
         record.inherited.is_empty(),
