@@ -171,12 +171,7 @@ impl Reader {
     }
 
     async fn attempt(&self, group: GroupId, owner: Option<OwnerKey>, number: u32) -> Result<CurrentView> {
-        let may_ask_leader = owner.is_some() && number == 0;
-        match self
-            .routing
-            .current_group(group)
-            .filter(|here| !(may_ask_leader && self.routing.trails_fast_leader(here)))
-        {
+        match self.routing.current_group(group) {
             Some(here) => Ok(CurrentView::Here(self.view_here(&here, owner, number).await?)),
             None => Ok(CurrentView::Remote(Box::pin(RemoteView::open(&self.routing, group, owner, number)).await?)),
         }

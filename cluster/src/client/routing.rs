@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::client::disk_roles::Tier;
 use crate::client::placement::PlacementView;
 use crate::error::{Error, ErrorKind, Result};
 use crate::format_level::FormatLevel;
@@ -59,13 +58,6 @@ impl Routing {
     /// The group, if this node follows its log.
     pub fn current_group(&self, group: GroupId) -> Option<Arc<Group>> {
         self.local_group(group).ok().filter(|here| !here.is_stalled())
-    }
-
-    /// Whether the group is led from a fast disk and this one is slower, so that a read here would wait for it to catch up.
-    pub fn trails_fast_leader(&self, here: &Group) -> bool {
-        let placement = self.placement.now();
-        let is_fast = |node: NodeId| placement.role(node).tier == Tier::Fast;
-        !placement.roles.is_empty() && !is_fast(self.node) && here.leader_hint().is_some_and(is_fast)
     }
 
     /// The leader of the group if it is known, otherwise one of its voters, another one with each attempt.
