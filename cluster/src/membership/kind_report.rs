@@ -1,12 +1,14 @@
 //! Records the kind of this node's disk, and whether a fast disk has filled up (docs/internals/nodes.md).
-//! Invariant: nothing is committed while the record is correct, or before format level 3.
+//! Invariant: nothing is committed while the record is correct, before format level 3, or in a cluster of hard disks.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use onggi_storage_engine::StorageEngine;
 use onggi_storage_engine::format::Level;
 
 use crate::error::Result;
+use crate::id::NodeId;
 use crate::metadata::command::Change;
 use crate::metadata::membership::NodeState;
 use crate::metadata::membership::disk_kind::{DiskKind, DiskKindRecord};
@@ -41,8 +43,12 @@ impl KindReport {
     async fn compare(&self) -> Result<()> {
         let (node, placement) = (self.parts.node, self.parts.placement.now());
         let is_member = placement.nodes.get(&node).is_some_and(|record| record.state != NodeState::Removed);
-        let disk = self.engine.disk().health().status();
+        let health = self.engine.disk().health();
+        let (disk, refused_bytes) = (health.status(), health.take_refused_snapshot_bytes());
         if !is_member || disk.failed.is_some() || self.parts.metadata.level() < LEVEL {
+            return Ok(());
+        }
+        if !is_worth_a_record(self.kind, node, &placement.disk_kinds) {
             return Ok(());
         }
         let unknown = DiskKindRecord { node, kind: DiskKind::Unknown, free_bytes_needed: None };
@@ -50,7 +56,7 @@ impl KindReport {
         let free_bytes_needed = if placement.roles.contains_key(&node) {
             let database_bytes = || self.engine.metadata_store().database_bytes();
             let free_bytes = if disk.takes_objects { disk.available_bytes } else { 0 };
-            free_bytes_needed(recorded.free_bytes_needed, free_bytes, disk.total_bytes, database_bytes)
+            free_bytes_needed(recorded.free_bytes_needed, free_bytes, disk.total_bytes, refused_bytes, database_bytes)
         } else {
             None
         };
@@ -64,16 +70,23 @@ impl KindReport {
     }
 }
 
+/// That a disk rotates matters only once there is an SSD, or to correct its record.
+fn is_worth_a_record(kind: DiskKind, node: NodeId, recorded: &BTreeMap<NodeId, DiskKindRecord>) -> bool {
+    kind != DiskKind::Hdd || recorded.values().any(|record| record.node == node || record.kind == DiskKind::Ssd)
+}
+
 /// Groups that leave free their own space. They return only when twice as much is free, or they would come and go.
+/// A disk that has refused a snapshot of `refused_bytes` is full, too: the move of that group would never end.
 fn free_bytes_needed(
     recorded: Option<u64>,
     free_bytes: u64,
     total_bytes: u64,
+    refused_bytes: u64,
     database_bytes: impl FnOnce() -> u64,
 ) -> Option<u64> {
     let margin_bytes = (total_bytes / MARGIN_PART).min(MARGIN_BYTES_MAX);
-    let is_full = free_bytes < recorded.unwrap_or(margin_bytes);
-    is_full.then(|| recorded.unwrap_or_else(|| 2 * (database_bytes() + margin_bytes)))
+    let is_full = free_bytes < recorded.unwrap_or(margin_bytes.max(refused_bytes));
+    is_full.then(|| recorded.unwrap_or_else(|| refused_bytes.saturating_add(2 * (database_bytes() + margin_bytes))))
 }
 
 #[cfg(test)]
@@ -82,8 +95,25 @@ mod tests {
 
     #[test]
     fn groups_do_not_return_for_the_space_that_they_freed_by_leaving() {
-        let needed = |recorded, free_bytes| free_bytes_needed(recorded, free_bytes, 1000, || 300);
+        let needed = |recorded, free_bytes| free_bytes_needed(recorded, free_bytes, 1000, 0, || 300);
         assert_eq!([needed(None, 50), needed(None, 49)], [None, Some(700)]);
         assert_eq!([needed(Some(700), 349), needed(Some(700), 700)], [Some(700), None]);
+    }
+
+    #[test]
+    fn a_group_that_does_not_fit_neither_waits_nor_tries_again() {
+        assert_eq!(free_bytes_needed(None, 700, 1000, 800, || 300), Some(1500));
+        assert_eq!(free_bytes_needed(Some(1500), 1000, 1000, 0, || 0), Some(1500));
+    }
+
+    #[test]
+    fn hard_disks_are_recorded_only_beside_an_ssd() {
+        let with = |node: u64, kind: DiskKind| {
+            let record = DiskKindRecord { node: NodeId(node), kind, free_bytes_needed: None };
+            is_worth_a_record(DiskKind::Hdd, NodeId(1), &BTreeMap::from([(record.node, record)]))
+        };
+        let found = [with(2, DiskKind::Metadata), with(2, DiskKind::Ssd), with(1, DiskKind::Metadata)];
+        assert_eq!(found, [false, true, true]);
+        assert!(is_worth_a_record(DiskKind::Ssd, NodeId(1), &BTreeMap::new()));
     }
 }

@@ -98,6 +98,13 @@ fn a_full_disk_still_takes_deletes_and_recovers_by_itself() {
 }
 
 #[test]
+fn a_refused_snapshot_is_reported_once() {
+    let health = Health::new(Arc::new(DiskWithFree(AtomicU64::new(5000))), PathBuf::new(), RESERVE).expect("opens");
+    assert!(health.check_space(4000).is_ok() && health.check_space(4001).is_err());
+    assert_eq!([health.take_refused_snapshot_bytes(), health.take_refused_snapshot_bytes()], [4001, 0]);
+}
+
+#[test]
 fn a_directory_that_vanishes_fails_the_disk() {
     let directory = tempfile::tempdir().expect("directory");
     let disk = open(&directory.path().join("data"), None).expect("opens");

@@ -96,6 +96,8 @@ pub struct Health {
     has_others: AtomicBool,
     /// Size of the largest write that was refused for lack of space. Reset once there is space for it.
     refused_bytes: AtomicU64,
+    /// The most that `check_space` has refused since this was last taken.
+    refused_snapshot_bytes: AtomicU64,
 }
 
 impl Health {
@@ -111,6 +113,7 @@ impl Health {
             said_full: AtomicBool::new(false),
             has_others: AtomicBool::new(false),
             refused_bytes: AtomicU64::new(0),
+            refused_snapshot_bytes: AtomicU64::new(0),
         };
         health.refresh()?;
         Ok(health)
@@ -145,12 +148,18 @@ impl Health {
         self.refresh()?;
         let free = self.free_bytes.load(Ordering::Relaxed);
         if free < self.reserve.store_bytes.saturating_add(bytes) {
+            self.refused_snapshot_bytes.fetch_max(bytes, Ordering::Relaxed);
             return Err(Error::new(
                 ErrorKind::Full,
                 format!("the disk has no space for {bytes} bytes: {free} are free"),
             ));
         }
         Ok(())
+    }
+
+    /// Returns the most that `check_space` has refused since the last call, or 0.
+    pub fn take_refused_snapshot_bytes(&self) -> u64 {
+        self.refused_snapshot_bytes.swap(0, Ordering::Relaxed)
     }
 
     /// Called when bytes of users were refused, because they would have used the reserve. A disk that fills up ends
