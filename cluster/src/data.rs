@@ -96,7 +96,7 @@ impl DataOptions {
     }
 
     /// Returns whether a body, whose first chunk has this size, is so small that seeks are all that its read costs. Beside
-    /// fast disks it is replicated, because each shard on a hard disk is another seek.
+    /// metadata disks it is replicated, because each shard on a hard disk is another seek.
     fn is_worth_one_seek(&self, chunk_bytes: usize) -> bool {
         (chunk_bytes as u64) < (4 * self.shard_bytes_min).min(self.chunk_bytes.into())
     }

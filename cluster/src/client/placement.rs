@@ -99,6 +99,11 @@ impl Placement {
         self.roles.iter().filter(|(_, role)| role.tier == Tier::Fast).map(|(node, _)| *node)
     }
 
+    /// Returns the fast disks that the operator has set aside. Only these may cost space: a detected SSD never does.
+    pub fn metadata_disks(&self) -> Vec<NodeId> {
+        self.fast_nodes().filter(|node| self.role(*node).is_metadata_only).collect()
+    }
+
     /// Returns the groups that are placed, and the new one of a split in progress.
     pub fn known_groups(&self) -> impl Iterator<Item = GroupId> {
         let coming = self.split_under_way().map(|split| split.child);

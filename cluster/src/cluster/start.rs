@@ -258,7 +258,7 @@ pub(crate) fn replica_map(placement: &Placement) -> ReplicaMap {
     let takes_new_blobs = takes_new_blobs(placement);
     ReplicaMap::new(placement.map.clone(), groups, nodes)
         .tolerating(placement.failures_to_tolerate)
-        .with_fast(placement.fast_nodes().collect())
+        .with_metadata_disks(placement.metadata_disks())
         .with_volumes(placement.volumes.values())
         .with_new_blobs_in(|volume| placement.volumes.get(&volume).is_some_and(&takes_new_blobs))
 }

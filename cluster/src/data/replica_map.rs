@@ -200,8 +200,8 @@ pub struct ReplicaMap {
     old: Vec<OldBytes>,
     /// Every node of the cluster, whether or not it has replicas.
     nodes: Vec<NodeId>,
-    /// The nodes that groups prefer.
-    fast: Vec<NodeId>,
+    /// The disks that the operator has set aside for groups, unless they have filled up.
+    metadata_disks: Vec<NodeId>,
     failures_to_tolerate: usize,
 }
 
@@ -223,19 +223,15 @@ impl ReplicaMap {
         };
         let groups = groups.into_iter().filter_map(by_group).collect();
         let (volumes, new, old) = Default::default();
-        Self { partitions, groups, volumes, new, old, nodes, fast: Vec::new(), failures_to_tolerate: 1 }
+        Self { partitions, groups, volumes, new, old, nodes, metadata_disks: Vec::new(), failures_to_tolerate: 1 }
     }
 
-    pub fn with_fast(self, fast: Vec<NodeId>) -> Self {
-        Self { fast, ..self }
+    pub fn with_metadata_disks(self, metadata_disks: Vec<NodeId>) -> Self {
+        Self { metadata_disks, ..self }
     }
 
-    pub fn has_fast(&self) -> bool {
-        !self.fast.is_empty()
-    }
-
-    pub fn is_fast(&self, node: NodeId) -> bool {
-        self.fast.contains(&node)
+    pub fn metadata_disks(&self) -> &[NodeId] {
+        &self.metadata_disks
     }
 
     pub fn tolerating(self, failures_to_tolerate: usize) -> Self {

@@ -249,9 +249,14 @@ fn capacity_for_users(
     let holders: BTreeSet<NodeId> = open().flat_map(|volume| volume.target.iter().copied()).collect();
     let members = || placement.nodes.values().filter(|record| record.state != NodeState::Removed);
     let by_host = members().map(|record| record.host).collect::<BTreeSet<HostId>>().len() >= HOSTS_MIN;
+    // An SSD gets volumes when the hard disks beside it fill up.
+    let hosts: BTreeSet<HostId> =
+        members().filter(|record| holders.contains(&record.node)).map(|record| record.host).collect();
+    let is_ssd = |node: NodeId| placement.roles.get(&node).is_some_and(|role| !role.is_metadata_only);
     let mut free: BTreeMap<u64, u64> = BTreeMap::new();
     for record in members().filter(|record| record.state == NodeState::Active) {
-        let is_used = holders.is_empty() || holders.contains(&record.node);
+        let is_spared = is_ssd(record.node) && hosts.contains(&record.host);
+        let is_used = holders.is_empty() || holders.contains(&record.node) || is_spared;
         let space = spaces.get(&record.node).filter(|space| space.takes_objects && is_used);
         *free.entry(if by_host { record.host.0 } else { record.node.0 }).or_default() +=
             space.map_or(0, |space| space.free_bytes);

@@ -88,9 +88,8 @@ struct Disks<'a> {
     by_host: bool,
     /// The domains that are meant to hold data, up or not.
     domains: usize,
-    /// The SSDs that get volumes only as a last resort, and the domains that are left without them.
+    /// The SSDs that get volumes only as a last resort.
     spared: BTreeSet<NodeId>,
-    hard_domains: usize,
     /// How many replicas or shards each node has, or is getting.
     volume_counts: BTreeMap<NodeId, usize>,
 }
@@ -200,9 +199,7 @@ impl<'a> Disks<'a> {
         let usable_domains =
             usable.iter().map(|disk| domain(&disk.node, by_host)).collect::<BTreeSet<FailureDomain>>().len();
         let (domains, spared) = (failure_domains(&nodes, home), fast_disks::spared(disks));
-        let is_spared_domain = |node: &&NodeView| !by_host && node.host == home && spared.contains(&node.node);
-        let hard_domains = domains - nodes.iter().filter(is_spared_domain).count();
-        Self { usable, usable_domains, known, by_host, domains, spared, hard_domains, volume_counts }
+        Self { usable, usable_domains, known, by_host, domains, spared, volume_counts }
     }
 
     /// On a machine with too few working disks, new data has fewer copies until there is another disk.
@@ -228,7 +225,7 @@ impl<'a> Disks<'a> {
             }
             // Too few domains for the operator's code get what they would get without it.
             Code::Auto | Code::Shards(_) => {
-                let (_, (data, parity)) = SHARDS.into_iter().find(|(least, _)| self.hard_domains >= *least)?;
+                let (_, (data, parity)) = SHARDS.into_iter().find(|(least, _)| self.domains >= *least)?;
                 let parity = parity.max(aim.failures);
                 (parity + 1 >= full_copies(self.by_host, aim.failures)).then_some((data, parity))
             }

@@ -78,9 +78,9 @@ pub fn choose_for_small(
     }
 }
 
-/// Small bodies are what a fast disk is for, so it keeps them until a quarter of it is left for other metadata.
+/// Small bodies are what a metadata disk is for, so it keeps them until a quarter of it is left for other metadata.
 pub fn keeps_small_bodies(map: &ReplicaMap, node: NodeId, look: Look<'_>) -> bool {
-    map.is_fast(node) && look(node).1.is_some_and(|space| space.free_bytes > space.total_bytes / 4)
+    map.metadata_disks().contains(&node) && look(node).1.is_some_and(|space| space.free_bytes > space.total_bytes / 4)
 }
 
 fn choose_of(
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fast_disk_keeps_small_bodies_until_a_quarter_is_left() {
+    fn a_metadata_disk_keeps_small_bodies_until_a_quarter_is_left() {
         let leaves = |free_bytes: u64| {
             let look = |node: NodeId| {
                 let (free_bytes, total_bytes) = if node.0 == 3 { (free_bytes, 100) } else { (900, 1000) };
@@ -285,7 +285,7 @@ mod tests {
             };
             let record =
                 crate::metadata::membership::GroupRecord::settled(crate::id::GroupId(1), [1, 3].map(NodeId).into());
-            let map = map_of(&[&[1, 2]]).with_fast(vec![NodeId(3)]);
+            let map = map_of(&[&[1, 2]]).with_metadata_disks(vec![NodeId(3)]);
             choose_for_small(&map, &ReplicaSet::from(&record), &look, || 0).is_some()
         };
         assert_eq!([leaves(26), leaves(25)], [false, true]);

@@ -1,6 +1,7 @@
 //! Keeps volumes off SSDs that have hard disks beside them, so that their space is left for groups.
-//! Invariants: a volume leaves an SSD only for a place that is as safe; hard disks take volumes from SSDs up to half of
-//! their size, and give them some only beyond three quarters, so no volume goes back and forth.
+//! Invariants: SSDs count for the erasure code and the capacity like any disk; a volume leaves one only for a place that
+//! is as safe; hard disks take volumes from SSDs up to half of their size, and give them some only beyond three quarters,
+//! so no volume goes back and forth.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,11 +28,5 @@ pub(super) fn spared(disks: &[DiskView]) -> BTreeSet<NodeId> {
 impl Disks<'_> {
     pub(super) fn is_spared(&self, node: NodeId) -> bool {
         self.spared.contains(&node)
-    }
-
-    /// Returns whether each of the other disks has as much free as its chunks take.
-    pub(super) fn hard_disks_are_half_free(&self) -> bool {
-        let mut hard = self.usable.iter().filter(|disk| !self.is_spared(disk.node.node));
-        hard.all(|disk| disk.space.is_some_and(|space| space.free_bytes >= space.used_bytes))
     }
 }

@@ -1,6 +1,6 @@
 //! Decides which volumes get another erasure code, on which disks, and when they switch to it (docs/internals/safety.md).
-//! Invariants: pure; a volume is recoded only to survive more, to take less space, or to fit on the hard disks; a
-//! recoding that cannot go on holds no disk.
+//! Invariants: pure; a volume is recoded only to survive more, or to take less space; a recoding that cannot go on holds
+//! no disk.
 
 use std::collections::BTreeMap;
 
@@ -62,10 +62,7 @@ pub fn begin_recodings(disks: &[DiskView], aim: Aim, volumes: &[VolumeRecord], s
     for (record, (data_shards, parity)) in due {
         let (volume, expected_step) = (record.volume, record.step);
         let (bytes, width) = (shard_bytes(record, data_shards, sizes), usize::from(data_shards) + parity);
-        let needs_ssds = width > present.hard_domains || present.is_too_weak(record, aim);
-        let may_take = |disk: &&DiskView| needs_ssds || !present.is_spared(disk.node.node);
-        let able = usable.iter().copied().filter(may_take).filter(|disk| incoming.has_space(disk, bytes)).collect();
-        present.usable = able;
+        present.usable = usable.iter().copied().filter(|disk| incoming.has_space(disk, bytes)).collect();
         let target = present.place(volume, width);
         if target.len() < width {
             continue;
@@ -131,17 +128,9 @@ impl Disks<'_> {
                     && 100 * (data + parity) * old_data <= WORTH_PERCENT * volume.holders.len() * data
             }
         };
-        // A narrower code takes more space, so it is begun only while there is plenty.
-        let frees_ssds = |code @ (data, parity): &Shards| {
-            (usize::from(*data) + parity..volume.holders.len()).contains(&self.hard_domains)
-                && self.hard_domains < self.domains
-                && volume.data_shards > 0
-                && *parity >= volume.parity_shards()
-                && (has_begun(volume, *code) || self.hard_disks_are_half_free())
-        };
         let candidates = match self.is_too_weak(volume, aim) {
             true => [of_new_bodies, Some((2, aim.failures))],
-            false => [of_new_bodies.filter(|code| is_calm && (is_cheaper(code) || frees_ssds(code))), None],
+            false => [of_new_bodies.filter(|code| is_calm && is_cheaper(code)), None],
         };
         let is_possible = |code @ (data, parity): &Shards| {
             let width = data + *parity as u16;

@@ -37,12 +37,12 @@ fn leading(nodes: &[NodeView], groups: &[GroupView]) -> Vec<u64> {
 fn groups_follow_ssds_that_come_fill_up_and_die() {
     let mut nodes: Vec<NodeView> = (1..=4).map(|id| on_host(1, node(id, "", 100))).collect();
     let mut groups = settle(&nodes, on_node_1(16), 3);
-    for (id, expected, led_by) in [(5, &[8, 8, 8, 8, 16][..], &[5][..]), (6, &[4, 4, 4, 4, 16, 16], &[5, 6])] {
+    for (id, expected, led_by) in [(5, vec![8, 8, 8, 8, 16], vec![5]), (6, vec![4, 4, 4, 4, 16, 16], vec![5, 6])] {
         let mut ssd = on_host(1, node(id, "", 1));
         ssd.role.tier = Tier::Fast;
         nodes.push(ssd);
         groups = settle(&nodes, groups, 3);
-        assert_eq!((held(&nodes, &groups), leading(&nodes, &groups)), (expected.to_vec(), led_by.to_vec()));
+        assert_eq!((held(&nodes, &groups), leading(&nodes, &groups)), (expected, led_by));
     }
     nodes[4].role.tier = Tier::Full;
     assert_eq!(leading(&nodes, &groups), [6]);

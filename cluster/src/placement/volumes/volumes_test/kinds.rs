@@ -65,12 +65,10 @@ impl Machines {
 }
 
 #[test]
-fn two_fast_disks_beside_four_hard_disks_get_no_volumes() {
-    for (role, failures) in [(SSD, 2), (METADATA, 1)] {
-        let mut machines = Machines::new(&[6]).with_role(&[5, 6], role);
-        machines.come_to_rest(1);
-        assert_eq!((machines.volumes_on(5), machines.volumes_on(6), machines.may_fail()), (0, 0, failures));
-    }
+fn two_metadata_disks_beside_four_hard_disks_get_no_volumes() {
+    let mut machines = Machines::new(&[6]).with_role(&[5, 6], METADATA);
+    machines.come_to_rest(1);
+    assert_eq!((machines.volumes_on(5), machines.volumes_on(6), machines.may_fail()), (0, 0, 1));
 }
 
 #[test]
@@ -95,21 +93,32 @@ fn an_ssd_replaces_a_lost_hard_disk_if_nothing_else_can() {
     assert_eq!((machines.volumes_on(2), machines.may_fail()), (0, 1));
 }
 
+/// Returns six disks with 3+2 shards, of which two then got this role, and the recodings that begin.
+fn six_of_which_two_become(role: DiskRole) -> (Machines, Vec<SystemChange>) {
+    let mut machines = Machines::new(&[6]);
+    machines.come_to_rest(1);
+    let mut machines = machines.with_role(&[5, 6], role);
+    machines.come_to_rest(1);
+    assert_eq!(machines.may_fail(), 2);
+    let (all, large) = (machines.sizes_of(1), BTreeMap::new());
+    let sizes = Sizes { all: &all, large: &large };
+    let begun = begin_recodings(&machines.disks, machines.aim(), &machines.volumes, &sizes);
+    (machines, begun)
+}
+
 #[test]
-fn shards_that_need_fast_disks_stay_there_until_they_have_a_narrower_code() {
-    for role in [SSD, METADATA] {
-        let mut machines = Machines::new(&[6]);
-        machines.come_to_rest(1);
-        let mut machines = machines.with_role(&[5, 6], role);
-        machines.come_to_rest(1);
-        assert_eq!(machines.may_fail(), 2);
-        let sizes = Sizes { all: &machines.sizes_of(1), large: &BTreeMap::new() };
-        let begun = begin_recodings(&machines.disks, machines.aim(), &machines.volumes, &sizes);
-        let is_narrower = |change: &SystemChange| {
-            matches!(change, SystemChange::BeginRecoding { data_shards: 2, parity_shards: 2, .. })
-        };
-        assert!(!begun.is_empty() && begun.iter().all(is_narrower), "{begun:?}");
-    }
+fn detected_ssds_change_the_code_of_neither_stored_nor_new_bodies() {
+    let (machines, begun) = six_of_which_two_become(SSD);
+    assert!(begun.is_empty(), "{begun:?}");
+    assert_eq!(machines.shards().into_keys().collect::<Vec<u16>>(), [0, 3]);
+}
+
+#[test]
+fn shards_that_need_a_metadata_disk_stay_there_until_they_have_a_narrower_code() {
+    let (_, begun) = six_of_which_two_become(METADATA);
+    let is_narrower =
+        |change: &SystemChange| matches!(change, SystemChange::BeginRecoding { data_shards: 2, parity_shards: 2, .. });
+    assert!(!begun.is_empty() && begun.iter().all(is_narrower), "{begun:?}");
 }
 
 proptest! {
