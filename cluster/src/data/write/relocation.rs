@@ -6,10 +6,26 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 
+use crate::data::garbage::FreedQueue;
 use crate::data::replica_map::{Holder, ReplicaSet};
+use crate::data::write::open_blobs::OpenBlob;
 use crate::data::write::replicated_blob::ReplicatedBlob;
 use crate::data::write::{BlobWriter, Destination, Way, volume_choice};
 use crate::error::{Error, ErrorKind, Result};
+
+/// Protects the chunks that are being copied, and has them freed when it is dropped.
+struct FirstId {
+    blob: OpenBlob,
+    queue: Option<FreedQueue>,
+}
+
+impl Drop for FirstId {
+    fn drop(&mut self) {
+        if let Some(queue) = &self.queue {
+            queue.abandon(self.blob.id());
+        }
+    }
+}
 
 impl BlobWriter {
     /// Boxed, because it is rare, and would enlarge the future of every upload.
@@ -21,7 +37,9 @@ impl BlobWriter {
             let (first, destination) = (self.blob.id(), self.destination.clone());
             let (sent, from) = old.settle(first, self.options.chunk_bytes).await;
             // Encryption depends only on the part of the ID that stays, so the stored bytes remain valid.
-            let mut opened = self.blob.also_as(first.moved_to(volume));
+            let second = self.blob.also_as(first.moved_to(volume));
+            // From here on, both IDs are freed if the move fails or is cancelled.
+            let _first = FirstId { blob: std::mem::replace(&mut self.blob, second), queue: self.abandoned.clone() };
             let mut new = ReplicatedBlob::begin(destination.clone(), to, false)?;
             for number in 0..sent.chunks() {
                 let bytes = sent.bytes_of_chunk(number);
@@ -30,13 +48,9 @@ impl BlobWriter {
                 let payload =
                     read.await.map_err(|error| Error::caused_by(ErrorKind::Unavailable, "move a body", error))?;
                 new.make_room().await?;
-                new.append(opened.id().chunk(number), vec![payload]);
+                new.append(self.blob.id().chunk(number), vec![payload]);
             }
-            std::mem::swap(&mut self.blob, &mut opened);
             self.way = Some(Way::Replicated(Box::new(new)));
-            if let Some(queue) = &self.abandoned {
-                queue.abandon(first);
-            }
             Ok(())
         })
     }

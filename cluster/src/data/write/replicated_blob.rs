@@ -202,11 +202,9 @@ impl ReplicatedBlob {
         let held = self.held_since.get_or_insert_with(Instant::now).elapsed();
         let is_due = held.as_secs_f64() >= self.sent_bytes as f64 / COPY_BYTES_PER_SECOND;
         // What was sent must be readable without the slow disks.
-        let is_fast = |replica: &usize| {
-            let node = self.parts[*replica].member.node;
-            self.set.voters.contains(&node) && !self.destination.remote.is_slow(node)
-        };
-        let sources = self.quorum.writing().into_iter().filter(is_fast).count() + self.quorum.synced_on().len();
+        let is_fast = |node: &NodeId| self.set.voters.contains(node) && !self.destination.remote.is_slow(*node);
+        let writing = self.quorum.writing().into_iter().map(|replica| self.parts[replica].member.node);
+        let sources = writing.chain(self.quorum.synced_on()).filter(is_fast).count();
         if !is_due || sources < usize::from(self.set.data_shards.max(1)) {
             return None;
         }

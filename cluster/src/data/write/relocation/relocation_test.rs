@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::TryStreamExt;
 use futures::future::BoxFuture;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use crate::data::testing::test_nodes::{CHUNK_BYTES, TestNodes, body, layout_of};
+use crate::data::DataKey;
+use crate::data::testing::test_nodes::{CHUNK_BYTES, OWNER, TestNodes, body, layout_of};
 use crate::error::Result;
 use crate::id::{NodeId, VolumeId};
 use crate::metadata::volume::VolumeRecord;
@@ -19,15 +21,24 @@ fn add_volume(nodes: &TestNodes, number: u32, holders: &[u64], data_shards: u16)
     nodes.set_volume(&VolumeRecord::settled(VolumeId(number), holders, data_shards));
 }
 
-fn hang(nodes: &TestNodes) {
+fn hang(nodes: &TestNodes, node: NodeId) {
     let never = |_: Caller, _: Bytes| -> BoxFuture<'static, Result<Payload>> { Box::pin(std::future::pending()) };
     let methods = [Method::CHUNK_APPEND, Method::CHUNK_SYNC, Method::CHUNK_READ];
     let handlers = methods.into_iter().fold(Handlers::new(), |handlers, method| handlers.with(method, never));
-    nodes.network.serve(SLOW, handlers);
+    nodes.network.serve(node, handlers);
 }
 
 fn calls_to_slow(nodes: &TestNodes, method: Method) -> u64 {
     nodes.network.calls().get(&(NodeId(1), SLOW, method.0)).map_or(0, |(calls, _)| *calls)
+}
+
+/// Returns the volumes of the blobs that node 1 is about to free.
+fn freed_volumes(nodes: &TestNodes) -> Vec<u32> {
+    nodes.pass_time(Duration::from_secs(1));
+    let freed = nodes.node(1).data.queues().freed.take_due(10);
+    let mut volumes: Vec<u32> = freed.iter().map(|freed| freed.blob.volume().expect("is in a volume").0).collect();
+    volumes.sort_unstable();
+    volumes
 }
 
 /// A short body waits for its sync, and a long one before its third chunk.
@@ -37,7 +48,7 @@ async fn a_body_that_needs_a_slow_disk_moves_to_another_volume() {
         for bytes in [10_001, 5 * CHUNK_BYTES as usize + 1000] {
             let nodes = TestNodes::start(4, 3).await;
             add_volume(&nodes, 1, first, data_shards);
-            hang(&nodes);
+            hang(&nodes, SLOW);
             let body = body(bytes, 1);
             let (content, ()) = tokio::join!(nodes.node(1).put(&body), async {
                 sleep(Duration::from_secs(1)).await;
@@ -51,6 +62,54 @@ async fn a_body_that_needs_a_slow_disk_moves_to_another_volume() {
             assert_eq!(calls_to_slow(&nodes, Method::CHUNK_READ), 0);
         }
     }
+}
+
+/// The long body moves before its end is encrypted.
+#[tokio::test(start_paused = true)]
+async fn an_encrypted_body_moves_from_shards_to_copies_and_only_its_first_id_is_freed() {
+    for bytes in [10_001, 20 * CHUNK_BYTES as usize + 1000] {
+        let nodes = TestNodes::start(4, 3).await;
+        add_volume(&nodes, 1, &[3, 2, 1], 2);
+        hang(&nodes, SLOW);
+        let (body, key, client) = (body(bytes, 1), DataKey::of_customer(&[7; 32]), nodes.node(1).data.client());
+        let put = async {
+            let mut writer = client.blob_writer_with(OWNER, key.clone());
+            for piece in body.chunks(10_007) {
+                writer.push(body.slice_ref(piece)).await.expect("goes on its way");
+            }
+            writer.finish().await.expect("is stored")
+        };
+        let (content, ()) = tokio::join!(put, async {
+            sleep(Duration::from_secs(1)).await;
+            add_volume(&nodes, 2, &[2, 4], 0);
+            nodes.network.set_slow(&[SLOW]);
+        });
+        let layout = layout_of(&content);
+        assert_eq!((layout.blob.volume(), layout.blob.is_encrypted()), (Some(VolumeId(2)), true));
+        for holder in [2, 4] {
+            assert_eq!(nodes.node(holder).stored(layout.blob).await.len() as u64, layout.bytes);
+        }
+        let read = client.read_with(Some(&key), &content.content, content.bytes, 0..bytes as u64);
+        let pieces: Vec<Bytes> = read.try_collect().await.expect("is decrypted");
+        assert_eq!(Bytes::from(pieces.concat()), body);
+        assert_eq!(freed_volumes(&nodes), [1]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_move_that_does_not_end_frees_both_ids() {
+    let nodes = TestNodes::start(4, 3).await;
+    add_volume(&nodes, 1, &[2, 3], 0);
+    hang(&nodes, SLOW);
+    let body = body(10_001, 1);
+    let (put, ()) = tokio::join!(timeout(Duration::from_secs(3), nodes.node(1).put(&body)), async {
+        sleep(Duration::from_secs(1)).await;
+        add_volume(&nodes, 2, &[1, 4], 0);
+        hang(&nodes, NodeId(2));
+        nodes.network.set_slow(&[SLOW]);
+    });
+    assert!(!matches!(put, Ok(Ok(_))));
+    assert_eq!(freed_volumes(&nodes), [1, 2]);
 }
 
 #[tokio::test(start_paused = true)]
