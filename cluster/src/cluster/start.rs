@@ -345,8 +345,13 @@ impl Starting {
         );
         let parts = Parts { node: options.node, groups, placement, metadata, peers };
         let (replicas, replica_watch) = watch::channel(Arc::new(replica_map(&parts.placement.now())));
-        let latency =
-            LatencyMonitor::new(options.node, engine.disk().health().clone(), slow_disks, replica_watch.clone());
+        let latency = LatencyMonitor::new(
+            options.node,
+            engine.disk().health().clone(),
+            slow_disks,
+            replica_watch.clone(),
+            parts.placement.clone(),
+        );
         let data = DataNode::new(DataNodeOptions {
             node: options.node,
             device: options.device,

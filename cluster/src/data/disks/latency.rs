@@ -2,30 +2,35 @@
 //! Owns: when a disk is suspected, the comparison with other disks (`DISK_LATENCY`), the report (`DISK_SLOW`), and how
 //! long a disk stays slow.
 //! Does not own: avoiding it (whoever asks `Transport::is_slow`), and marking it failed (`Health` of the disk).
-//! Invariants: a disk is slow only if most of the disks that were asked are much faster at that moment. While no call
-//! waits for a disk, no disk is touched and no node is called.
+//! Invariants: a disk is slow only if most of the disks that were asked are much faster at that moment, and a hard
+//! disk is never compared with an SSD. While no call waits for a disk, no disk is touched and no node is called.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, join_all, ready};
+use futures::future::{BoxFuture, join, join_all, ready};
 use onggi_storage_engine::disk::{Activity, Health};
 use onggi_storage_engine::env::{Task, spawn, spawn_blocking};
 use parking_lot::Mutex;
+use tokio::task::JoinError;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
+use crate::client::placement::PlacementView;
 use crate::data::replica_map::ReplicaMapWatch;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::NodeId;
 use crate::metadata::field::{Field, Record};
+use crate::metadata::membership::disk_kind::DiskKind;
 use crate::peer::{Caller, Handlers, Method, Payload, SlowDisks, Transport, Way};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A disk is suspected once a write has waited so long, or twice as long if the disk is busy.
 const STUCK_AFTER: Duration = Duration::from_secs(1);
+/// A write that waits so long counts even if the disk ends a probe quickly.
+const HANGS_AFTER: Duration = Duration::from_secs(3);
 /// A disk that ends so many calls between two samples is busy. A hard disk that only seeks ends 30.
 const BUSY_CALLS: u32 = 8;
 /// A disk is also suspected if it is not busy, and writes take so long in `SLUGGISH_SAMPLES` of the last `SAMPLES`.
@@ -64,6 +69,8 @@ struct Answer {
     latency_ms: u64,
 }
 
+type WriteProbe = Arc<dyn Fn() -> BoxFuture<'static, Result<()>> + Send + Sync>;
+
 /// Cheap to clone; all clones share their state.
 #[derive(Clone)]
 pub struct LatencyMonitor {
@@ -71,14 +78,24 @@ pub struct LatencyMonitor {
     disk: Arc<Health>,
     peers: Arc<SlowDisks>,
     replicas: ReplicaMapWatch,
+    placement: PlacementView,
+    write_probe: WriteProbe,
     history: Arc<Mutex<History>>,
     /// When the last probe ended, and how long it took. Locked during a probe.
     probed: Arc<tokio::sync::Mutex<Option<(Instant, Duration)>>>,
 }
 
 impl LatencyMonitor {
-    pub fn new(node: NodeId, disk: Arc<Health>, peers: Arc<SlowDisks>, replicas: ReplicaMapWatch) -> Self {
-        Self { node, disk, peers, replicas, history: Arc::default(), probed: Arc::default() }
+    pub(crate) fn new(
+        node: NodeId,
+        disk: Arc<Health>,
+        peers: Arc<SlowDisks>,
+        replicas: ReplicaMapWatch,
+        placement: PlacementView,
+    ) -> Self {
+        let probed_disk = disk.clone();
+        let write_probe: WriteProbe = Arc::new(move || write_probe(probed_disk.clone()));
+        Self { node, disk, peers, replicas, placement, write_probe, history: Arc::default(), probed: Arc::default() }
     }
 
     /// Runs until it is dropped.
@@ -136,9 +153,23 @@ impl LatencyMonitor {
         }
     }
 
+    /// Returns the disks to compare with: those of the same kind. Hard disks count for an SSD that has no like, but never
+    /// the other way round.
+    fn comparable(&self) -> Vec<NodeId> {
+        let placement = self.placement.now();
+        let is_solid = |node: NodeId| {
+            let kind = placement.disk_kinds.get(&node).map(|record| record.kind);
+            matches!(kind, Some(DiskKind::Ssd | DiskKind::Metadata))
+        };
+        let (alike, rest): (Vec<NodeId>, Vec<NodeId>) =
+            self.others().into_iter().partition(|node| is_solid(*node) == is_solid(self.node));
+        if alike.is_empty() && is_solid(self.node) { rest } else { alike }
+    }
+
     /// A node that gives no answer in time, like one of an earlier release, is not faster.
     async fn others_are_faster(&self, latency: Duration) -> bool {
-        if !self.has_others() {
+        let compared = self.comparable();
+        if compared.is_empty() || !self.has_others() {
             return false;
         }
         let limit_ms = (latency / FASTER).as_millis() as u64;
@@ -147,10 +178,23 @@ impl LatencyMonitor {
         let ask = |node: NodeId| {
             self.peers.call(node, Method::DISK_LATENCY, vec![question.clone()], limit.min(PROBE_TIME_MAX))
         };
-        let calls: Vec<_> = self.others().into_iter().take(COMPARED_MAX).map(ask).collect();
-        let answers = join_all(calls).await;
+        let calls: Vec<_> = compared.into_iter().take(COMPARED_MAX).map(ask).collect();
+        let (answers, is_confirmed) = join(join_all(calls), self.confirms(latency)).await;
         let latencies = answers.iter().flatten().filter_map(|answer| Answer::from_bytes(answer).ok());
-        2 * latencies.filter(|answer| answer.latency_ms < limit_ms).count() > answers.len()
+        is_confirmed && 2 * latencies.filter(|answer| answer.latency_ms < limit_ms).count() > answers.len()
+    }
+
+    /// Returns whether this disk is slow at the work that the others are timed with, too. Otherwise, a large sync or a
+    /// thread without a processor would be compared with their small probes, even on the same device.
+    async fn confirms(&self, latency: Duration) -> bool {
+        if latency >= HANGS_AFTER {
+            return true;
+        }
+        let limit = (latency / 2).min(PROBE_TIME_MAX);
+        match timeout(limit, self.clone().probe()).await {
+            Ok(probed) => probed.is_ok_and(|took| took >= limit),
+            Err(_elapsed) => true,
+        }
     }
 
     /// Returns how long a small write with its sync takes. An idle disk has no other evidence, and may be asleep.
@@ -161,15 +205,15 @@ impl LatencyMonitor {
         {
             return Ok(took);
         }
-        // The thread keeps the lock, so that a disk that hangs holds only one.
-        let probe = spawn_blocking(move || -> Result<Duration> {
+        // The task keeps the lock, so that a disk that hangs holds only one thread.
+        let write = (self.write_probe)();
+        let timed = spawn(async move {
             let begun = Instant::now();
-            self.disk.probe()?;
-            let took = begun.elapsed();
-            *probed = Some((Instant::now(), took));
-            Ok(took)
+            let took = write.await.map(|()| begun.elapsed());
+            *probed = took.as_ref().ok().map(|took| (Instant::now(), *took));
+            took
         });
-        probe.await.map_err(|panic| Error::caused_by(ErrorKind::Internal, "probe the disk", panic))?
+        timed.await.map_err(probe_panicked)?
     }
 
     async fn answer(self, request: Bytes) -> Result<Payload> {
@@ -196,6 +240,17 @@ impl LatencyMonitor {
         };
         handlers.with(Method::DISK_LATENCY, latency).with(Method::DISK_SLOW, slow)
     }
+}
+
+fn write_probe(disk: Arc<Health>) -> BoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        let written = spawn_blocking(move || disk.probe()).await.map_err(probe_panicked)?;
+        written.map_err(Error::from)
+    })
+}
+
+fn probe_panicked(panic: JoinError) -> Error {
+    Error::caused_by(ErrorKind::Internal, "probe the disk", panic)
 }
 
 /// `last`: how long ago the disk was last found slow, and for how long that held.

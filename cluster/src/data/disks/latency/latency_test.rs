@@ -2,9 +2,11 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use onggi_storage_engine::disk::Activity;
 use onggi_storage_engine::env::Environment;
 use onggi_storage_engine::env::simulated_disk::{Fuse, SimulatedDisk};
@@ -14,9 +16,11 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::{Answer, HOLD_MAX, HOLD_MIN, History, LatencyMonitor, Question, RELAPSE_WITHIN, next_hold};
+use crate::client::placement::{Placement, PlacementPublisher};
 use crate::data::replica_map::{ReplicaMap, ReplicaSet};
 use crate::id::NodeId;
 use crate::metadata::field::Record;
+use crate::metadata::membership::disk_kind::{DiskKind, DiskKindRecord};
 use crate::metadata::membership::partition_map::PartitionMap;
 use crate::peer::memory::{Network, NetworkOptions};
 use crate::peer::{Handlers, SlowDisks, Transport};
@@ -28,10 +32,21 @@ const FAST_MS: u64 = 20;
 struct Disks {
     network: Network,
     nodes: Vec<(MemoryDatabase, Arc<SlowDisks>)>,
+    probe_ms: Vec<Arc<AtomicU64>>,
 }
 
 impl Disks {
     async fn start(count: u64) -> Self {
+        Self::of_kinds(&vec![DiskKind::Unknown; count as usize]).await
+    }
+
+    async fn of_kinds(kinds: &[DiskKind]) -> Self {
+        let (count, mut probe_ms) = (kinds.len() as u64, Vec::new());
+        let record = |(node, kind): (u64, &DiskKind)| {
+            (NodeId(node), DiskKindRecord { node: NodeId(node), kind: *kind, free_bytes_needed: None })
+        };
+        let disk_kinds = (1..).zip(kinds).map(record).collect();
+        let (_, placement) = PlacementPublisher::new(Placement { disk_kinds, ..Placement::unknown() });
         let (network, mut nodes) = (Network::new(NetworkOptions::default()), Vec::new());
         let all: Vec<NodeId> = (1..=count).map(NodeId).collect();
         let map = ReplicaMap::new(PartitionMap::even(1), Vec::<ReplicaSet>::new(), all.clone());
@@ -43,16 +58,25 @@ impl Disks {
             let options = EngineOptions::new(PathBuf::from("/disk"));
             let engine = StorageEngine::open_simulated(options, environment, database.clone()).await.expect("opens");
             let peers = SlowDisks::new(network.peers(node));
-            let monitor = LatencyMonitor::new(node, engine.disk().health().clone(), peers.clone(), replicas.clone());
+            let (disk, ms) = (engine.disk().health().clone(), Arc::new(AtomicU64::new(FAST_MS)));
+            let mut monitor = LatencyMonitor::new(node, disk, peers.clone(), replicas.clone(), placement.clone());
+            probe_ms.push(ms.clone());
+            monitor.write_probe =
+                Arc::new(move || sleep(Duration::from_millis(ms.load(Ordering::Relaxed))).map(Ok).boxed());
             network.serve(node, monitor.handlers(Handlers::new()));
             tokio::spawn(monitor.run());
             tokio::spawn(async move { while engine.log_store().save_vote(1, Bytes::from("vote")).await.is_ok() {} });
             nodes.push((database, peers));
         }
-        Self { network, nodes }
+        Self { network, nodes, probe_ms }
     }
 
     fn set_sync_ms(&self, times: &[u64]) {
+        self.probe_ms.iter().zip(times).for_each(|(probe_ms, ms)| probe_ms.store(*ms, Ordering::Relaxed));
+        self.set_log_sync_ms(times);
+    }
+
+    fn set_log_sync_ms(&self, times: &[u64]) {
         for ((database, _), ms) in self.nodes.iter().zip(times) {
             database.set_sync_time(Duration::from_millis(*ms));
         }
@@ -69,7 +93,7 @@ impl Disks {
 
 #[test]
 fn a_disk_that_hangs_or_is_sluggish_is_known_to_all_and_returns() {
-    for (sync_ms, noticed_seconds) in [(12_000, 2), (400, 5)] {
+    for (sync_ms, noticed_seconds) in [(12_000, 3), (400, 5)] {
         simulate(1, async || {
             let disks = Disks::start(4).await;
             assert!(disks.slow_after(2).await.concat().is_empty());
@@ -99,6 +123,38 @@ fn without_enough_faster_disks_none_is_slow() {
             }
         });
     }
+}
+
+#[test]
+fn a_hard_disk_is_compared_only_with_hard_disks() {
+    use DiskKind::{Hdd, Metadata, Ssd};
+    let cases: [(&[DiskKind], &[u64], &[u64]); 4] = [
+        (&[Hdd, Ssd, Ssd, Metadata], &[400], &[]),
+        (&[Hdd, Hdd, Ssd, Ssd, Ssd], &[15_000, 15_000], &[]),
+        (&[Hdd, Hdd, Ssd, Ssd, Ssd], &[15_000], &[1]),
+        (&[Ssd, Hdd, Hdd], &[15_000], &[1]),
+    ];
+    for (kinds, times, slow) in cases {
+        simulate(1, async || {
+            let disks = Disks::of_kinds(kinds).await;
+            disks.set_sync_ms(times);
+            assert_eq!(disks.slow_after(6).await, vec![slow.to_vec(); kinds.len()], "{kinds:?} {times:?}");
+        });
+    }
+}
+
+/// The directories share a device, on which one of them has much to sync.
+#[test]
+fn long_syncs_on_a_disk_that_ends_its_probe_count_only_if_they_hang() {
+    simulate(1, async || {
+        let disks = Disks::start(4).await;
+        disks.set_log_sync_ms(&[2000]);
+        for _ in 0..10 {
+            assert!(disks.slow_after(1).await.concat().is_empty());
+        }
+        disks.set_log_sync_ms(&[15_000]);
+        assert_eq!(disks.slow_after(7).await, vec![vec![1]; 4]);
+    });
 }
 
 #[test]
