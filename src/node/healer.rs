@@ -130,10 +130,7 @@ impl Healer {
             return false;
         }
         match self.host.reopen(&self.data_dir).await {
-            Ok(()) => {
-                parts.this_host.note_returned(number);
-                tracing::info!(disk = %self.data_dir.display(), "a disk is in use again");
-            }
+            Ok(()) => tracing::info!(disk = %self.data_dir.display(), "a disk is in use again"),
             Err(error) => self.host.report_idle(&self.data_dir, format!("{error:#}")),
         }
         true

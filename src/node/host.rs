@@ -230,6 +230,7 @@ impl Host {
         ensure!(join::is_member(data_dir)?, "it is empty: is the disk mounted?");
         let disk = OpenDisk::open(&self.parts, data_dir).await?;
         let (host, arriving) = (self.clone(), LocalNode::open(&self.parts, disk).await?);
+        self.parts.this_host.note_returned(arriving.node.number());
         self.parts.roster.add(arriving.node.clone());
         spawn(async move { host.take_place(arriving).await });
         Ok(())

@@ -4,6 +4,7 @@ mod damage;
 pub mod disks;
 mod fast_disks;
 mod first_disk;
+mod hang;
 mod lost;
 mod moved;
 mod neighbours;
