@@ -16,7 +16,6 @@ async fn a_disk_that_hung_is_opened_again_once_its_call_has_ended() {
     let place = Place::new(&directory, &["a", "b", "c"]);
     let node = place.start();
     wait_for_copies(&node, 3);
-    wait_until_safe(&node);
     let users = Users::create(&node).await;
     users.put(&node, "before").await;
     let status_has = |field: &str, text: &str| {

@@ -153,7 +153,7 @@ impl LatencyMonitor {
         }
     }
 
-    /// Returns the disks to compare with: those of the same kind. Hard disks count for an SSD that has no like, but never
+    /// Returns the disks to compare with: those of its kind. Hard disks count for an SSD that has no like, but never
     /// the other way round.
     fn comparable(&self) -> Vec<NodeId> {
         let placement = self.placement.now();
