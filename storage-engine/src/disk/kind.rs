@@ -7,8 +7,7 @@ use crate::env::system_files::{device_number, entries, resolved, text};
 /// A loop device on a logical volume on encryption on an array are five layers.
 const LAYERS_MAX: usize = 8;
 
-/// Returns `None` if the system does not tell, as for ZFS, memory and network file systems. Virtual disks often claim to
-/// rotate. Blocks.
+/// Returns `None` if the system does not tell, as for ZFS, memory, network file systems and virtio disks. Blocks.
 pub fn rotates(path: &Path) -> Option<bool> {
     device_rotates(&device_of(path)?, LAYERS_MAX)
 }
@@ -39,7 +38,9 @@ fn device_rotates(device: &Path, layers_left: usize) -> Option<bool> {
     let layers_left = layers_left.checked_sub(1)?;
     let device = resolved(device)?;
     let disk = if text(&device.join("partition")).is_some() { device.parent()? } else { device.as_path() };
-    let own = text(&disk.join("queue/rotational")).map(|flag| flag == "1");
+    // Virtio disks claim to rotate, whatever is behind them.
+    let is_virtual = disk.iter().any(|name| name.to_string_lossy().starts_with("virtio"));
+    let own = text(&disk.join("queue/rotational")).map(|flag| flag == "1").filter(|rotates| !(is_virtual && *rotates));
     // Before Linux 5.2, every loop device claims to rotate.
     let image = text(&disk.join("loop/backing_file")).filter(|_| own != Some(false));
     let mut below = entries(&disk.join("slaves"));
@@ -62,7 +63,7 @@ mod tests {
             fs::create_dir_all(path(name).parent().unwrap()).unwrap();
             fs::write(path(name), text).unwrap();
         };
-        for (device, flag) in [("sda", 1), ("nvme", 0), ("dm-0", 1), ("md0", 0), ("loop0", 1)] {
+        for (device, flag) in [("sda", 1), ("nvme", 0), ("dm-0", 1), ("md0", 0), ("loop0", 1), ("virtio1/vda", 1)] {
             write(&format!("{device}/queue/rotational"), &format!("{flag}\n"));
         }
         write("sda/sda1/partition", "1\n");
@@ -72,9 +73,9 @@ mod tests {
             fs::create_dir_all(path(device).join("slaves")).unwrap();
             symlink(path(below), path(device).join("slaves").join(below.replace('/', "-"))).unwrap();
         }
-        let found = ["sda/sda1", "nvme/p1", "dm-0", "md0", "loop0", "ring", "absent"];
+        let found = ["sda/sda1", "nvme/p1", "dm-0", "md0", "loop0", "ring", "absent", "virtio1/vda"];
         let found = found.map(|device| device_rotates(&path(device), LAYERS_MAX));
-        assert_eq!(found, [Some(true), Some(false), Some(false), Some(true), Some(true), None, None]);
+        assert_eq!(found, [Some(true), Some(false), Some(false), Some(true), Some(true), None, None, None]);
     }
 
     #[test]
