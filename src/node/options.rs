@@ -76,6 +76,7 @@ impl SharedMemory {
 pub fn engine(config: &Config, data_dir: &Path, memory: &SharedMemory) -> EngineOptions {
     let storage = &config.storage;
     let mut options = EngineOptions::new(data_dir.to_path_buf());
+    options.rotates = None;
     options.reserve.store_bytes = storage.reserve_bytes.0;
     options.reserve.change_bytes = storage.reserve_bytes.0 / 2;
     options.rocks.block_cache = memory.block_cache.clone();

@@ -220,6 +220,8 @@ pub struct ChunkStoreOptions {
     pub directory: PathBuf,
     /// Id of the disk, from its identity. Frames of another disk are refused.
     pub disk: DiskId,
+    /// The extents are on a hard disk. `StorageEngine::open` sets this.
+    pub rotates: bool,
     /// Number of extents that are open for appends. Disks merge concurrent flushes, so a few lanes sync as fast as one,
     /// and do not wait for each other's writes. Each lane costs the space of one preallocation step.
     pub lanes: usize,
@@ -254,6 +256,7 @@ impl ChunkStoreOptions {
         Self {
             directory,
             disk,
+            rotates: false,
             lanes: 4,
             extent_bytes_max: 1 << 30,
             preallocation_bytes: 32 << 20,

@@ -22,6 +22,9 @@ pub struct EngineOptions {
     /// Id of the cluster to which the disk must belong. If `None`, a new disk gets a new id.
     pub cluster: Option<ClusterId>,
     pub reserve: Reserve,
+    /// Whether this is a hard disk, for which the stores trade bytes and processor time for seeks. `None`: `open` asks
+    /// the operating system.
+    pub rotates: Option<bool>,
     pub rocks: RocksOptions,
     pub log_store: LogStoreOptions,
     /// `directory` and `disk` are ignored, because they follow from the data directory.
@@ -37,6 +40,7 @@ impl EngineOptions {
             data_dir,
             cluster: None,
             reserve,
+            rotates: Some(false),
             rocks: RocksOptions::default(),
             log_store: LogStoreOptions::default(),
             chunk_store,
@@ -61,11 +65,13 @@ pub struct StorageEngine {
 
 impl StorageEngine {
     /// Opens everything in the data directory, recovering what a crash left, and starts the background work.
-    pub async fn open(options: EngineOptions, environment: Environment) -> Result<Self> {
+    pub async fn open(mut options: EngineOptions, environment: Environment) -> Result<Self> {
         Self::start(move || {
             let directory = &options.data_dir;
             let disk = Disk::open(directory, &environment, options.cluster, options.reserve.clone())?;
             rocks::check_not_lost(directory)?;
+            let rotates = options.rotates.or_else(|| disk::rotates(directory)).unwrap_or(false);
+            (options.rocks.rotates, options.chunk_store.rotates) = (rotates, rotates);
             let (poison, lock) = (disk.poison().clone(), disk.lock.clone());
             let rocks = Rocks::open_holding(&directory.join("rocks"), &options.rocks, poison, lock)?;
             Self::open_stores(options, environment, disk, rocks)

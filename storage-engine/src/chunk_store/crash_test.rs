@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use proptest::prelude::{Just, Strategy, any, prop_oneof};
 use proptest::test_runner::{Config, TestRunner};
 
-use super::test_bed::{Promise, TestBed};
+use super::ChunkStoreOptions;
+use super::test_bed::{Promise, TestBed, options};
 use crate::env::simulated_disk::Crash;
 use crate::error::{ErrorKind, Result};
 
@@ -68,7 +69,8 @@ fn nothing_acknowledged_is_lost_in_any_crash() {
     let histories = (any::<u64>(), proptest::collection::vec(step(), 5..50));
     TestRunner::new(config)
         .run(&histories, |(seed, steps)| {
-            let mut bed = TestBed::new(seed);
+            let mut bed =
+                TestBed::with_options(seed, 1 << 40, ChunkStoreOptions { rotates: seed % 2 == 0, ..options() });
             if seed % 3 == 0 {
                 bed.fs.refuse_holes();
             }

@@ -180,7 +180,8 @@ impl TestBed {
         let index = Arc::new(self.index.after_crash(kept, fuse.clone()));
         let mut dice = self.roll();
         let fs = self.fs.after_crash(crash, &mut || next(&mut dice), fuse);
-        let (store, recovery) = open(&fs, &index).expect("a crash never keeps a store from opening");
+        let (store, recovery) =
+            open_with(self.options_again(), &fs, &index).expect("a crash never keeps a store from opening");
         let mut model = self.model.clone();
         model.values_mut().filter(|(_, promise)| *promise != Promise::Durable).for_each(|(_, promise)| {
             *promise = Promise::Open;
@@ -199,8 +200,12 @@ impl TestBed {
             }
         }
         self.unsynced.clear();
-        (self.store, self.recovery) = open(&self.fs, &self.index)?;
+        (self.store, self.recovery) = open_with(self.options_again(), &self.fs, &self.index)?;
         Ok(())
+    }
+
+    fn options_again(&self) -> ChunkStoreOptions {
+        ChunkStoreOptions { rotates: self.store.options.rotates, ..options() }
     }
 
     /// Reads everything back, and checks every promise and every extent record.

@@ -42,6 +42,10 @@ pub trait FileSystem: Send + Sync {
     fn is_read_only(&self, _path: &Path) -> io::Result<bool> {
         Ok(false)
     }
+    /// Whether the file system of `path` puts overwritten bytes into new blocks.
+    fn copies_on_write(&self, _path: &Path) -> bool {
+        false
+    }
 }
 
 pub trait DiskFile: Send + Sync {
@@ -124,6 +128,11 @@ impl FileSystem for RealDisk {
 
     fn is_read_only(&self, path: &Path) -> io::Result<bool> {
         Ok(rustix::fs::statvfs(path)?.f_flag.contains(StatVfsMountFlags::RDONLY))
+    }
+
+    fn copies_on_write(&self, path: &Path) -> bool {
+        // The magic numbers of Btrfs, ZFS and bcachefs.
+        rustix::fs::statfs(path).is_ok_and(|stat| matches!(stat.f_type as u32, 0x9123_683E | 0x2FC1_2FC1 | 0xCA45_1A4E))
     }
 }
 

@@ -50,6 +50,8 @@ pub struct RocksOptions {
     pub background_jobs: i32,
     /// Table and blob files that are kept open. RocksDB takes 20 at least.
     pub open_files_max: usize,
+    /// The database is on a hard disk. `StorageEngine::open` sets this.
+    pub rotates: bool,
 }
 
 impl Default for RocksOptions {
@@ -61,6 +63,7 @@ impl Default for RocksOptions {
             wal_bytes_max: 256 * MIB as u64,
             background_jobs: 2,
             open_files_max: 1024,
+            rotates: false,
         }
     }
 }
@@ -78,8 +81,8 @@ impl RocksOptions {
         // a bad checksum, and `AbsoluteConsistency` on any such end. The log store checks by its sync mark that replay
         // did not stop *before* what was synced (docs/internals/storage.md).
         options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
-        // Old records after the end of a reused log file look like a part of it. With point-in-time recovery, RocksDB
-        // turns recycling off itself, because it once left a hole in recovered data.
+        // RocksDB refuses unlogged writes if it recycles log files: it tells old records from damage by sequence numbers
+        // without gaps.
         options.set_recycle_log_file_num(0);
         // Detects a closed log file that is missing, or shorter than when it was synced.
         options.set_track_and_verify_wals_in_manifest(true);
