@@ -93,7 +93,7 @@ impl Rocks {
         poison: Poison,
         lock: Option<Arc<ProcessLock>>,
     ) -> Result<Self> {
-        wal_tail::cut_endless(path)?;
+        wal_tail::cut(path)?;
         let database = Database::open(path, options).map_err(fault::of_open)?;
         let (activity, path) = (Activity::default(), Some(path.to_owned()));
         Ok(Self { inner: Arc::new(RocksState { database, poison, activity, path, _lock: lock }) })

@@ -1,4 +1,8 @@
-//! WAL tail: removes damage that would make RocksDB read a write-ahead log for ever.
+//! WAL tail: cuts a write-ahead log where RocksDB would skip a part of it, or read it for ever.
+//!
+//! RocksDB skips from a header of zeros to the next block. If a record begins there, replay goes on, and nothing notices
+//! the hole. The cut makes it an early end, which is harmless after the last sync. Before that sync, the sync mark or the
+//! size in RocksDB's manifest reports it.
 //!
 //! In RocksDB 11.8.1, `log::Reader::ReadPhysicalRecord` treats a header of a recycled kind in a log that is not
 //! recycled as a bad record, but does not consume it, so recovery meets it again without end. Onggi does not recycle
@@ -10,7 +14,7 @@
 //! endian) ‖ kind (1) ‖ bytes.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use std::path::Path;
 
 use crate::error::{Context, Result};
@@ -21,7 +25,7 @@ const HEADER_BYTES: usize = 7;
 const RECYCLED_KINDS: [u8; 6] = [5, 6, 7, 8, 11, 131];
 
 /// Must be called before the database in `directory` is opened.
-pub(super) fn cut_endless(directory: &Path) -> Result<()> {
+pub(super) fn cut(directory: &Path) -> Result<()> {
     if !directory.is_dir() {
         return Ok(());
     }
@@ -34,19 +38,29 @@ pub(super) fn cut_endless(directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Cuts off the damage. A copy of the whole file is kept for analysis.
+/// Cuts the log at its first false header. Unless only zeros follow, a copy of the whole file is kept for analysis.
 fn cut_file(path: &Path) -> Result<()> {
-    let Some(end) = endless_header(path)? else { return Ok(()) };
-    tracing::warn!(path = %path.display(), offset = end, "cut a damaged write-ahead log, and kept a copy of it");
-    std::fs::copy(path, path.with_extension("log.damaged")).context("copy damaged log")?;
+    let Some(end) = false_header(path)? else { return Ok(()) };
+    if !has_only_zeros(path, end).context("read log")? {
+        tracing::warn!(path = %path.display(), offset = end, "cut a damaged write-ahead log, and kept a copy of it");
+        std::fs::copy(path, path.with_extension("log.damaged")).context("copy damaged log")?;
+    }
     let file = File::options().write(true).open(path).context("open damaged log")?;
     file.set_len(end).context("cut damaged log")?;
     file.sync_all().context("sync damaged log")
 }
 
-/// Returns the offset of the first such header. This visits every header that RocksDB may visit. It also continues
-/// after a record with a wrong checksum, where RocksDB skips to the next block, but replay has ended there already.
-fn endless_header(path: &Path) -> Result<Option<u64>> {
+fn has_only_zeros(path: &Path, from: u64) -> io::Result<bool> {
+    let mut file = BufReader::new(File::open(path)?);
+    file.seek(SeekFrom::Start(from))?;
+    let other = file.bytes().find(|byte| !matches!(byte, Ok(0)));
+    Ok(other.transpose()?.is_none())
+}
+
+/// Returns the offset of the first header of zeros or of a recycled kind. This visits every header that RocksDB may
+/// visit. It also continues after a record with a wrong checksum, where RocksDB skips to the next block, but replay has
+/// ended there already.
+fn false_header(path: &Path) -> Result<Option<u64>> {
     let mut file = File::open(path).context("open log")?;
     let mut block = Vec::with_capacity(BLOCK_BYTES);
     let mut block_start = 0;
@@ -56,22 +70,19 @@ fn endless_header(path: &Path) -> Result<Option<u64>> {
         if block.is_empty() {
             return Ok(None);
         }
-        if let Some(offset) = endless_header_in(&block) {
+        if let Some(offset) = false_header_in(&block) {
             return Ok(Some(block_start + offset as u64));
         }
         block_start += block.len() as u64;
     }
 }
 
-fn endless_header_in(block: &[u8]) -> Option<usize> {
+fn false_header_in(block: &[u8]) -> Option<usize> {
     let mut offset = 0;
     while let Some(header) = block.get(offset..offset + HEADER_BYTES) {
         let length = usize::from(u16::from_le_bytes([header[4], header[5]]));
-        if RECYCLED_KINDS.contains(&header[6]) {
+        if RECYCLED_KINDS.contains(&header[6]) || (length == 0 && header[6] == 0) {
             return Some(offset);
-        }
-        if length == 0 && header[6] == 0 {
-            return None;
         }
         offset += HEADER_BYTES + length;
     }
@@ -99,14 +110,34 @@ mod tests {
                 batch.put(ColumnFamily::RaftLog, key, b"value");
                 rocks.write(batch, Durability::Synced).expect("writes");
             }
-            copy_with_kind_of_third_record(directory.path(), crashed.path(), kind);
+            // All three records have the same length.
+            copy_with_log(directory.path(), crashed.path(), |log| log[log.len() / 3 * 2 + 6] = kind);
             let rocks = open(crashed.path());
             let present = [b"a", b"b", b"c"].map(|key| rocks.get(ColumnFamily::RaftLog, key).expect("reads").is_some());
             assert_eq!(present, [true, true, false], "kind {kind}");
         }
     }
 
-    fn copy_with_kind_of_third_record(from: &Path, to: &Path, kind: u8) {
+    #[test]
+    fn replay_does_not_go_on_behind_zeros() {
+        let (directory, crashed) = (tempfile::tempdir().expect("directory"), tempfile::tempdir().expect("directory"));
+        let rocks = open(directory.path());
+        for key in [b"a", b"b", b"c"] {
+            let mut batch = rocks.batch();
+            // With 19 bytes of the batch, each record fills a block.
+            batch.put(ColumnFamily::RaftLog, key, &[1; BLOCK_BYTES - HEADER_BYTES - 19]);
+            rocks.write(batch, Durability::Synced).expect("writes");
+        }
+        copy_with_log(directory.path(), crashed.path(), |log| {
+            assert_eq!(log.len(), 3 * BLOCK_BYTES);
+            log[BLOCK_BYTES..BLOCK_BYTES + 4096].fill(0);
+        });
+        let rocks = open(crashed.path());
+        let present = [b"a", b"b", b"c"].map(|key| rocks.get(ColumnFamily::RaftLog, key).expect("reads").is_some());
+        assert_eq!(present, [true, false, false]);
+    }
+
+    fn copy_with_log(from: &Path, to: &Path, change: impl Fn(&mut [u8])) {
         for entry in std::fs::read_dir(from).expect("lists") {
             let path = entry.expect("entry").path();
             let mut bytes = match std::fs::read(&path) {
@@ -115,10 +146,7 @@ mod tests {
                 read => read.expect("reads"),
             };
             if path.extension().is_some_and(|extension| extension == "log") && !bytes.is_empty() {
-                // All three records have the same length.
-                let record = bytes.len() / 3;
-                let last = bytes.len() - record;
-                bytes[last + 6] = kind;
+                change(&mut bytes);
             }
             std::fs::write(to.join(path.file_name().expect("name")), bytes).expect("writes");
         }
