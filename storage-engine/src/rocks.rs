@@ -18,15 +18,17 @@ mod simulated;
 mod snapshot;
 mod verification;
 mod wal_tail;
+mod wal_zeros;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use rocksdb::ReadTier;
 
 use crate::disk::Poison;
-use crate::env::{ProcessLock, spawn_blocking};
+use crate::env::{FileSystem, ProcessLock, RealDisk, spawn_blocking};
 use crate::error::{Error, ErrorKind, Result};
 
 // In tests, a database may also be in memory. Everything else here is the same.
@@ -38,6 +40,7 @@ use simulated as backend;
 use backend::{Changes, Database, Moment};
 use compactor::Activity;
 use fault::fault;
+use wal_zeros::WalZeros;
 
 pub use batch::WriteBatch;
 pub(crate) use compactor::Compactor;
@@ -76,6 +79,8 @@ struct RocksState {
     database: Database,
     poison: Poison,
     activity: Activity,
+    /// Only on a hard disk, where the file system overwrites in place.
+    zeros: Option<Mutex<WalZeros>>,
     /// `None` for a database in memory.
     path: Option<PathBuf>,
     /// Dropped after `database`, so the directory is not opened again before that is closed.
@@ -95,8 +100,9 @@ impl Rocks {
     ) -> Result<Self> {
         wal_tail::cut(path)?;
         let database = Database::open(path, options).map_err(fault::of_open)?;
+        let zeros = (options.rotates && !RealDisk.copies_on_write(path)).then(|| Mutex::new(WalZeros::new(path)));
         let (activity, path) = (Activity::default(), Some(path.to_owned()));
-        Ok(Self { inner: Arc::new(RocksState { database, poison, activity, path, _lock: lock }) })
+        Ok(Self { inner: Arc::new(RocksState { database, poison, activity, zeros, path, _lock: lock }) })
     }
 
     pub fn batch(&self) -> WriteBatch {
@@ -105,11 +111,14 @@ impl Rocks {
 
     /// Writes the whole batch or nothing.
     pub fn write(&self, batch: WriteBatch, durability: Durability) -> Result<()> {
-        let deletes = batch.deletes;
+        let (deletes, bytes) = (batch.deletes, batch.bytes());
         let changes = batch.checked(durability);
         self.inner.poison.check()?;
         self.written(self.inner.database.write(changes, durability != Durability::Unlogged))?;
         self.inner.activity.wrote(&deletes);
+        if let Some(zeros) = self.inner.zeros.as_ref().filter(|_| durability != Durability::Unlogged) {
+            zeros.lock().wrote(bytes);
+        }
         // This does not use `set_sync`, because RocksDB holds its write queue during such a sync, and every state
         // machine would wait for every sync of the log. Other writes can pass a separate sync.
         if durability == Durability::Synced { self.sync_log() } else { Ok(()) }

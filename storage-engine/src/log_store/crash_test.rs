@@ -22,23 +22,22 @@ const GROUPS: u32 = 3;
 const APPLIED: &[u8] = b"applied";
 const CRASHES_PER_WINDOW: u64 = 20;
 
-/// Split into two tests, which run at the same time.
 #[tokio::test]
 async fn completed_changes_survive_and_nothing_is_invented() {
-    crash_often(0..4).await;
+    crash_often(0..4, false).await;
 }
 
 #[tokio::test]
-async fn completed_changes_survive_and_nothing_is_invented_either() {
-    crash_often(4..8).await;
+async fn completed_changes_survive_and_nothing_is_invented_on_a_hard_disk() {
+    crash_often(4..8, true).await;
 }
 
-async fn crash_often(seeds: Range<u64>) {
+async fn crash_often(seeds: Range<u64>, rotates: bool) {
     let mut states = 0;
     let mut came_back_short = 0;
     for seed in seeds {
         let directory = temporary_directory();
-        let mut run = Run::start(seed, open(directory.path()).expect("opens"));
+        let mut run = Run::start(seed, open_on(directory.path(), rotates).expect("opens"));
         for _window in 0..2 {
             run.work(40).await;
             if run.dice.below(2) == 0 {
@@ -66,7 +65,7 @@ async fn crash_often(seeds: Range<u64>) {
 async fn damage_before_the_sync_mark_is_noticed() {
     for seed in 100..104 {
         let place = temporary_directory();
-        let mut run = Run::start(seed, open(place.path()).expect("opens"));
+        let mut run = Run::start(seed, open_on(place.path(), seed % 2 == 0).expect("opens"));
         run.work(20).await;
         run.sync_point().await;
         let early = Image::of(place.path());
@@ -267,9 +266,13 @@ async fn next_of_empty(store: &LogStore, group: u32) -> u64 {
 }
 
 fn open(directory: &Path) -> crate::error::Result<(Rocks, LogStore)> {
+    open_on(directory, false)
+}
+
+fn open_on(directory: &Path, rotates: bool) -> crate::error::Result<(Rocks, LogStore)> {
     let poison = Poison::default();
     // RocksDB reserves as much space for a log as for a memtable, which takes time on an in-memory file system.
-    let rocks_options = RocksOptions { write_buffer_bytes: 8 << 20, ..RocksOptions::default() };
+    let rocks_options = RocksOptions { write_buffer_bytes: 8 << 20, rotates, ..RocksOptions::default() };
     let rocks = Rocks::open(&directory.join("rocks"), &rocks_options, poison.clone())?;
     let options = LogStoreOptions { tail_bytes_max: 4096, ..LogStoreOptions::default() };
     let store = LogStore::open(directory, rocks.clone(), poison, &Environment::real(), options)?;
@@ -322,10 +325,9 @@ impl Image {
         let mut image = self.clone();
         image.files.insert("log-mark".into(), synced.files[Path::new("log-mark")].clone());
         for (path, bytes) in image.files.iter_mut().filter(|(path, _)| is_wal(path)) {
-            let durable = synced.files.get(path).map_or(0, Vec::len);
-            let unsynced = (bytes.len() - durable) as u64;
-            let from = durable + dice.below(unsynced + 1) as usize;
-            let to = from + dice.below((bytes.len() - from) as u64 + 1) as usize;
+            let (durable, end) = (synced.files.get(path).map_or(0, |log| records_end(log)), records_end(bytes));
+            let from = durable + dice.below((end - durable) as u64 + 1) as usize;
+            let to = from + dice.below((end - from) as u64 + 1) as usize;
             match dice.below(4) {
                 0 => bytes.truncate(from),
                 // The size of a file can be durable before its blocks.
@@ -339,7 +341,8 @@ impl Image {
 
     fn cut_wal(&mut self, earlier: &Self) {
         for (path, bytes) in self.files.iter_mut().filter(|(path, _)| is_wal(path)) {
-            bytes.truncate(earlier.files.get(path).map_or(0, Vec::len));
+            // A log with zeros ahead keeps them.
+            *bytes = earlier.files.get(path).cloned().unwrap_or_default();
         }
     }
 }
@@ -349,6 +352,11 @@ fn temporary_directory() -> tempfile::TempDir {
     let in_memory = Path::new("/dev/shm");
     let directory = if in_memory.is_dir() { tempfile::tempdir_in(in_memory) } else { tempfile::tempdir() };
     directory.expect("directory")
+}
+
+/// Leaves out the zeros that a log on a hard disk has ahead. Each record here ends with a round or a text, so not with 0.
+fn records_end(log: &[u8]) -> usize {
+    log.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
 }
 
 fn is_wal(path: &Path) -> bool {

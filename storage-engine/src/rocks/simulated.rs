@@ -42,7 +42,7 @@ impl Rocks {
     /// Without files and threads.
     pub fn in_memory(database: MemoryDatabase, poison: Poison) -> Self {
         let (database, activity) = (Database::Memory(database), Default::default());
-        Self { inner: Arc::new(RocksState { database, poison, activity, path: None, _lock: None }) }
+        Self { inner: Arc::new(RocksState { database, poison, activity, zeros: None, path: None, _lock: None }) }
     }
 
     /// Returns how long a sync of the log takes in simulated time. `None` for RocksDB, where a sync takes as long as it
