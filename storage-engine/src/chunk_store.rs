@@ -222,7 +222,7 @@ pub struct ChunkStoreOptions {
     pub disk: DiskId,
     /// The extents are on a hard disk. `StorageEngine::open` sets this.
     pub rotates: bool,
-    /// Number of extents that are open for appends. Disks merge concurrent flushes, so a few lanes sync as fast as one,
+    /// Number of extents that are open for appends. SSDs merge concurrent flushes, so a few lanes sync as fast as one,
     /// and do not wait for each other's writes. Each lane costs the space of one preallocation step.
     pub lanes: usize,
     /// Size at which an extent is sealed, and the next one begun. Small enough for the garbage collector to rewrite it
@@ -344,6 +344,8 @@ mod crash_test;
 mod damage_test;
 #[cfg(test)]
 mod full_disk_test;
+#[cfg(test)]
+mod hard_disk_test;
 #[cfg(test)]
 mod index_test;
 #[cfg(test)]

@@ -19,6 +19,9 @@ use crate::env::{Environment, spawn_blocking};
 use crate::error::{Context, Error, ErrorKind, Result};
 use crate::id::{BlobId, ChunkId};
 
+/// A first chunk of up to this size is taken for a whole body. If it is not, the body needs one more sync.
+const SHORT_BODY_BYTES_MAX: u32 = 1 << 20;
+
 pub struct Store {
     pub options: ChunkStoreOptions,
     pub environment: Environment,
@@ -64,7 +67,7 @@ impl Store {
 
     pub fn append(&self, chunk: ChunkId, payload: Vec<Bytes>) -> Result<Appended> {
         let frame = Frame::new(chunk, payload, self.environment.clock.unix_ms())?;
-        let mut lane = lock(self.lane_of(chunk.blob()));
+        let mut lane = lock(self.lane_of(&frame));
         let _pending = self.poison.pending();
         lane.append(self, &frame, Origin::Appended)
     }
@@ -190,12 +193,22 @@ impl Store {
     }
 
     /// All chunks of a blob go to one lane, so that the sync at the end covers one extent, or two if a new one was
-    /// begun.
-    fn lane_of(&self, blob: BlobId) -> &Mutex<Lane> {
+    /// begun. A hard disk syncs one file at a time, so short bodies share its first lane. Long ones are kept apart in the
+    /// others, so that they are read with few seeks.
+    fn lane_of(&self, frame: &Frame) -> &Mutex<Lane> {
+        let (chunk, payload_bytes) = (frame.header.chunk, frame.header.payload_bytes);
+        let lanes = match &self.lanes[..] {
+            [shared, others @ ..] if self.options.rotates && !others.is_empty() => {
+                if chunk.number() == 0 && payload_bytes <= SHORT_BODY_BYTES_MAX {
+                    return shared;
+                }
+                others
+            }
+            all => all,
+        };
         let mut random = [0; 8];
-        random.copy_from_slice(&blob.as_bytes()[BlobId::BYTES - 8..]);
-        let lane = u64::from_be_bytes(random) % self.lanes.len() as u64;
-        &self.lanes[lane as usize]
+        random.copy_from_slice(&chunk.blob().as_bytes()[BlobId::BYTES - 8..]);
+        &lanes[(u64::from_be_bytes(random) % lanes.len() as u64) as usize]
     }
 }
 
