@@ -46,6 +46,9 @@ pub use layout::{DiskId, PAYLOAD_BYTES_MAX};
 pub use reader::DamagedChunk;
 pub use recovery::Recovery;
 
+/// On a hard disk, appends wait once an extent has the unsynced bytes of so many early syncs.
+const EARLY_SYNCS_AHEAD_MAX: u64 = 3;
+
 /// Cheap to clone. File operations run on blocking threads. Dropping the future of a call does not undo it.
 #[derive(Clone)]
 pub struct ChunkStore {
@@ -83,7 +86,11 @@ impl ChunkStore {
     /// stored, the new copy replaces the old one once it is synced, which is how a damaged chunk is repaired.
     pub async fn append(&self, chunk: ChunkId, payload: Vec<Bytes>) -> Result<Appended> {
         let bytes = payload.iter().map(Bytes::len).sum::<usize>();
-        let append = self.blocking(move |store| store.append(chunk, payload));
+        let append = async {
+            let appended = self.blocking(move |store| store.append(chunk, payload)).await?;
+            self.wait_if_far_ahead(&appended).await;
+            Ok(appended)
+        };
         let appended = self.store.poison.unless_it_hangs(append).await;
         match &appended {
             Ok(appended) => self.sync_early(appended),
@@ -95,6 +102,14 @@ impl ChunkStore {
             Err(_) => {}
         }
         appended
+    }
+
+    /// Waits for the sync in progress. The page cache would take more than a hard disk can sync before it counts as hanging.
+    async fn wait_if_far_ahead(&self, appended: &Appended) {
+        let options = &self.store.options;
+        if options.rotates && appended.unsynced_bytes() >= EARLY_SYNCS_AHEAD_MAX * options.early_sync_bytes {
+            drop(appended.extent.queue.lock().await);
+        }
     }
 
     /// Syncs a long body while it arrives, so that the sync at its end is short.

@@ -116,6 +116,10 @@ impl OpenExtent {
         let header = ExtentHeader { disk: store.options.disk, extent: id, created_ms }.encode();
         let fs = &store.environment.fs;
         let file = fs.open(&store.files.path(id), OpenMode::CreateNew).context("create extent")?;
+        if store.options.rotates {
+            // Direct writes of concurrent bodies would cost a seek each. A sync writes a long run instead.
+            file.cache_writes();
+        }
         if let Err(source) = file.write_at(&[io::IoSlice::new(&header)], 0) {
             store.remove_extent_file(id)?;
             return Err(Error::io("write extent header", source));
@@ -148,7 +152,9 @@ impl OpenExtent {
             return Ok(());
         }
         let (most, available) = (store.options.preallocation_bytes, store.free_bytes()?.saturating_sub(reserve_bytes));
-        let ahead = (store.index.live_bytes() / AHEAD_PART).clamp(most / 8, most).min(available / AHEAD_PART);
+        // On a hard disk, each step may begin with a seek, also for the readers.
+        let least = if store.options.rotates { most } else { most / 8 };
+        let ahead = (store.index.live_bytes() / AHEAD_PART).clamp(least, most).min(available / AHEAD_PART);
         // A page more lets a large frame be written directly to its end.
         let step = (self.allocated + ahead).max(needed + ahead.min(4096));
         let end = step.min(store.options.extent_bytes_max).min(self.allocated.saturating_add(available)).max(needed);

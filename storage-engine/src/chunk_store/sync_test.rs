@@ -217,3 +217,24 @@ async fn a_long_body_is_synced_while_it_arrives() {
     }
     panic!("no sync began by itself");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_body_does_not_run_far_ahead_of_a_hard_disk() {
+    let mut options = options();
+    (options.early_sync_bytes, options.rotates) = (20_000, true);
+    let bed = TestBed::with_options(1, 1 << 40, options);
+    let store = store_on(&bed);
+    let append = |number| {
+        let chunk = BlobId::new(OwnerKey(1), 1, 1).chunk(number);
+        store.append(chunk, vec![payload(chunk, 25_000)])
+    };
+    bed.fs.hold_syncs.store(true, Ordering::SeqCst);
+    for number in [1, 2] {
+        append(number).await.expect("append");
+    }
+    let mut third = std::pin::pin!(append(3));
+    let waits = tokio::time::timeout(SOON, &mut third).await.is_err();
+    bed.fs.hold_syncs.store(false, Ordering::SeqCst);
+    assert!(waits, "the first sync has not ended");
+    third.await.expect("append");
+}

@@ -29,7 +29,7 @@ pub struct DirectFile {
 
 #[derive(Default)]
 struct State {
-    /// The file system opened the file, but cannot write to it directly.
+    /// The file system opened the file, but cannot write to it directly, or the caller does not want that.
     refused: bool,
     /// From `written` to `allocated`, the file has only zeros.
     written: u64,
@@ -44,6 +44,11 @@ impl DirectFile {
     pub fn open(path: &Path) -> Option<Self> {
         let file = open(OpenOptions::new().write(true), path)?;
         Some(Self { file, state: Mutex::default() })
+    }
+
+    /// Leaves all further writes to the page cache.
+    pub fn turn_off(&self) {
+        self.state.lock().refused = true;
     }
 
     /// Notes that the file was extended with zeros, or cut.
@@ -278,6 +283,21 @@ mod tests {
         });
         // The small frame begins with its page, and the next one shares its last. The last one ends beyond the space.
         assert_eq!(buffered, [vec![], vec![], vec![(0, 5208)], vec![(1112, 2984)], vec![(0, 1320)]]);
+    }
+
+    #[test]
+    fn without_direct_writes_the_page_cache_gets_everything() {
+        let file = tempfile::NamedTempFile::new_in(env!("CARGO_MANIFEST_DIR")).expect("file");
+        let Some(direct) = DirectFile::open(file.path()) else { return };
+        direct.resized(2 * LARGE as u64);
+        direct.turn_off();
+        let mut cached = 0;
+        let count = |slices: Vec<IoSlice<'_>>, _| {
+            cached += slices.iter().map(|slice| slice.len()).sum::<usize>();
+            Ok(())
+        };
+        direct.write(&[IoSlice::new(&pattern(LARGE, 1))], 0, count).expect("writes");
+        assert_eq!(cached, LARGE);
     }
 
     #[test]

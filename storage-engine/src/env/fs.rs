@@ -52,6 +52,8 @@ pub trait DiskFile: Send + Sync {
     fn bytes(&self) -> io::Result<u64>;
     /// Writes all slices, one after the other, from `offset` on.
     fn write_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()>;
+    /// Lets large writes go through the page cache, too.
+    fn cache_writes(&self) {}
     /// Fills `buffer` from `offset`; `UnexpectedEof` if the file ends before.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
     /// Fills all buffers, one after the other, from `offset` on; `UnexpectedEof` if the file ends before.
@@ -176,6 +178,10 @@ impl DiskFile for RealFile {
             Some(direct) => direct.write(slices, offset, |rest, offset| self.write_buffered(rest, offset)),
             None => self.write_buffered(slices.to_vec(), offset),
         }
+    }
+
+    fn cache_writes(&self) {
+        self.direct.iter().for_each(DirectFile::turn_off);
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
