@@ -30,6 +30,7 @@ pub struct Extent {
     pub file: Arc<dyn DiskFile>,
     progress: Mutex<Progress>,
     synced: AtomicU64,
+    last_sync_bytes: AtomicU64,
     /// Held during an fdatasync and the commit that follows. Only one sync runs at a time, so that frames are committed
     /// in file order.
     sync_turn: Mutex<()>,
@@ -59,6 +60,7 @@ impl Extent {
             file,
             progress: Mutex::new(progress),
             synced: AtomicU64::new(0),
+            last_sync_bytes: AtomicU64::new(0),
             sync_turn: Mutex::new(()),
             queue: Arc::default(),
         }
@@ -78,6 +80,11 @@ impl Extent {
 
     pub fn synced(&self) -> u64 {
         self.synced.load(Ordering::Acquire)
+    }
+
+    /// Returns how many bytes the last sync made durable.
+    pub fn last_sync_bytes(&self) -> u64 {
+        self.last_sync_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns after everything before `end` is durable and indexed. One call serves all waiters whose bytes were
@@ -107,6 +114,7 @@ impl Extent {
         context.counters.syncs.add(1);
         context.index.commit(self.id, &frames, through)?;
         lock(&self.progress).frames.drain(..frames.len());
+        self.last_sync_bytes.store(through - self.synced(), Ordering::Relaxed);
         self.synced.store(through, Ordering::Release);
         Ok(())
     }

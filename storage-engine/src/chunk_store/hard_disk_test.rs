@@ -1,5 +1,8 @@
 //! Tests of what saves seeks on a hard disk.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use super::ChunkStoreOptions;
 use super::test_bed::{TestBed, options};
 
@@ -17,4 +20,21 @@ fn short_bodies_share_one_sync_and_long_ones_stay_apart() {
 
     bed.append(&[(1 << 20) + 1, 5_000]).expect("appends");
     assert!(bed.unsynced[0].extent() != shared && bed.unsynced[1].extent() == bed.unsynced[0].extent());
+}
+
+#[test]
+fn zeros_are_written_once_for_many_short_syncs_and_not_for_long_ones() {
+    for (rotates, bytes, expected) in [(true, 5_000, 1), (true, 1_100_000, 0), (false, 5_000, 0)] {
+        let mut bed = TestBed::with_options(1, 1 << 40, ChunkStoreOptions { rotates, lanes: 1, ..hard_disk() });
+        let writes = Arc::new(AtomicU64::new(0));
+        let counter = writes.clone();
+        bed.fs.witness.call(move |step| {
+            counter.fetch_add(u64::from(step == "write to a file"), Ordering::Relaxed);
+        });
+        for _ in 0..3 {
+            bed.append(&[bytes]).and_then(|()| bed.sync()).expect("stores");
+        }
+        // The others are the header and three frames.
+        assert_eq!(writes.load(Ordering::Relaxed) - 4, expected, "{rotates}, {bytes}");
+    }
 }

@@ -20,6 +20,12 @@ use crate::id::ChunkId;
 /// use to the other lanes, so a disk would refuse bodies while it has space.
 const AHEAD_PART: u64 = 64;
 
+/// Zeros that are written at a time ahead of short syncs.
+const ZEROS_BYTES: u64 = 4 << 20;
+
+/// With longer syncs, a hard disk needs about as long for the zeros as for the seeks that they save.
+const SHORT_SYNC_BYTES_MAX: u64 = 1 << 20;
+
 pub struct Lane {
     open: Option<OpenExtent>,
     /// Free space that writes of this lane must leave on the disk.
@@ -29,6 +35,8 @@ pub struct Lane {
 struct OpenExtent {
     extent: Arc<Extent>,
     allocated: u64,
+    /// End of the zeros that were written ahead of the frames. `None`: they would save nothing on this disk.
+    zeroed: Option<u64>,
 }
 
 /// A written chunk. `sync` makes it durable.
@@ -135,7 +143,8 @@ impl OpenExtent {
             return Err(store.poison.set(failed.with_source(source)));
         }
         store.files.insert(id, file.clone());
-        Ok(Self { extent: Arc::new(Extent::new(id, file)), allocated: EXTENT_HEADER_BYTES })
+        let zeroed = (store.options.rotates && !fs.copies_on_write(&store.options.directory)).then_some(0);
+        Ok(Self { extent: Arc::new(Extent::new(id, file)), allocated: EXTENT_HEADER_BYTES, zeroed })
     }
 
     fn is_too_full_for(&self, frame_bytes: u64, extent_bytes_max: u64) -> bool {
@@ -172,6 +181,7 @@ impl OpenExtent {
         let (chunk, payload_bytes) = (frame.header.chunk, frame.header.payload_bytes);
         let (extent, offset) = (self.extent.id, self.extent.written());
         let frame_place = FramePlace { disk: store.options.disk, extent, offset };
+        self.write_zeros_after(offset + frame_bytes(payload_bytes)).context("write zeros into extent")?;
         frame.write(&*self.extent.file, &frame_place).context("write chunk")?;
         let place = Place { extent, offset, payload_bytes };
         if matches!(origin, Origin::Appended) {
@@ -179,6 +189,18 @@ impl OpenExtent {
         }
         self.extent.wrote(DurableFrame { chunk, place, origin });
         Ok(Appended { extent: self.extent.clone(), end: place.end(), chunk })
+    }
+
+    /// The first write to preallocated space makes a sync commit the file system's journal, too. Zeros pay that once for
+    /// many short syncs. They lie beyond all frames, where the file reads as zeros anyway, so a crash leaves nothing new.
+    fn write_zeros_after(&mut self, end: u64) -> io::Result<()> {
+        let sync_bytes = self.extent.last_sync_bytes().max(end - self.extent.synced());
+        if self.zeroed.is_none_or(|zeroed| end <= zeroed) || sync_bytes > SHORT_SYNC_BYTES_MAX {
+            return Ok(());
+        }
+        let zeroed = self.allocated.min(end + ZEROS_BYTES);
+        self.zeroed = Some(zeroed);
+        self.extent.file.write_at(&[io::IoSlice::new(&vec![0; (zeroed - end) as usize])], end)
     }
 
     fn truncate(&self, store: &Store, end: u64) -> Result<()> {
