@@ -208,6 +208,11 @@ impl ChunkStore {
         self.wake.scrub.notify_one();
     }
 
+    /// Returns whether this is a hard disk.
+    pub fn rotates(&self) -> bool {
+        self.store.options.rotates
+    }
+
     pub fn scrub_status(&self) -> ScrubStatus {
         self.store.scrub_status()
     }

@@ -103,9 +103,7 @@ impl ReplicaReads {
         }
         let piece = ChunkPiece::of_range(chunk, range.clone());
         let mut attempts = inner.attempts(&set, |node| inner.chunk_at(node, chunk, range.clone(), piece.clone()));
-        let is_here = |attempt: &&Attempt<Bytes>| attempt.node == inner.node || inner.remote.is_neighbour(attempt.node);
-        let here = attempts.iter().take_while(is_here).count();
-        share_among_disks(&mut attempts[..here], chunk.blob());
+        inner.share_here(&mut attempts, chunk.blob());
         match inner.first_good(&set, inner.slow_last(attempts)).await {
             Ok((bytes, from, faults)) => {
                 if from != inner.node {
@@ -142,7 +140,11 @@ impl ReplicaReads {
         if set.is_only(inner.node) {
             return inline_here(inner.metadata.clone(), blob).await;
         }
-        let attempts = inner.attempts(&set, |node| inner.inline_at(node, blob));
+        let mut attempts = inner.attempts(&set, |node| inner.inline_at(node, blob));
+        // A payload never changes, so any replica that has it will do. Asking a neighbour pays only if it saves a seek.
+        if inner.chunks.rotates() {
+            inner.share_here(&mut attempts, blob);
+        }
         match inner.first_good(&set, inner.slow_last(attempts)).await {
             Ok((payload, ..)) => Ok(payload),
             Err(faults) => Err(failure(&set, faults, || format!("cannot read inline payload {blob:?}"))),
@@ -162,6 +164,13 @@ impl Sources {
     fn slow_last<T>(&self, mut attempts: Vec<Attempt<T>>) -> Vec<Attempt<T>> {
         attempts.sort_by_cached_key(|attempt| (!self.is_up(attempt.node), self.remote.is_slow(attempt.node)));
         attempts
+    }
+
+    /// Reorders the first attempts, as far as they go to disks of this process.
+    fn share_here(&self, attempts: &mut [Attempt<Bytes>], blob: BlobId) {
+        let is_here = |attempt: &&Attempt<Bytes>| attempt.node == self.node || self.remote.is_neighbour(attempt.node);
+        let here = attempts.iter().take_while(is_here).count();
+        share_among_disks(&mut attempts[..here], blob);
     }
 
     async fn first_good<T>(
