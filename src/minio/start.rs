@@ -253,8 +253,7 @@ fn folders(directory: &Path, ignored: &mut Vec<String>) -> Vec<NewBucket> {
     let is_own = data_dir(directory).is_ok_and(|data_dir| Path::new(&data_dir) == directory);
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten().filter(|_| !is_own);
     let mut buckets = Vec::new();
-    // A new volume of Onggi's image comes with the folder `tls`.
-    for entry in entries.filter(|entry| entry.path().is_dir() && entry.file_name() != "tls") {
+    for entry in entries.filter(|entry| entry.path().is_dir()) {
         let Some(bucket) = entry.file_name().to_str().and_then(|name| NewBucket::parse(name).ok()) else { continue };
         if std::fs::read_dir(entry.path()).is_ok_and(|mut files| files.next().is_some()) {
             ignored.push(format!("the files in {} are not objects of the bucket: upload them", entry.path().display()));

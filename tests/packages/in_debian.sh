@@ -113,7 +113,9 @@ expect "the tarball works, and leaves links of the system alone" "$(readlink /li
 
 mkdir /image
 tar -C /image -xf /test/image.tar
-umoci unpack --image "/image:$(umoci ls --layout /image)" /container
+tag=$(umoci ls --layout /image | grep -v -- -minio)
+umoci unpack --image "/image:$tag" /container
+umoci unpack --image "/image:$tag-minio" /as-minio
 has_notices "the image" /container/rootfs/usr/share/doc/onggi/copyright
 expect "the image has the licence of its shell" "$(ls /container/rootfs/usr/share/doc/busybox-static)" copyright
-unshare --net sh -euc 'ip link set lo up; python3 /test/containers.py'
+unshare --net sh -euc 'ip link set lo up; python3 /test/containers.py; python3 /test/as_minio.py /as-minio'

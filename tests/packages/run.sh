@@ -21,7 +21,7 @@ done
 mv "$scratch"/2/packages/onggi-*.oci.tar "$scratch/test/image.tar"
 mv "$scratch"/2/packages/onggi-*.rpm "$scratch/test/onggi.rpm"
 mv "$scratch"/2/packages/onggi-*.tar.gz "$scratch/test/onggi.tar.gz"
-cp tests/packages/in_debian.sh tests/packages/containers.py "$scratch/test"
+cp tests/packages/in_debian.sh tests/packages/containers.py tests/packages/as_minio.py "$scratch/test"
 
 # Without micromamba, the chart and compose.yaml are left out.
 tools="${XDG_CACHE_HOME:-$HOME/.cache}/onggi-kubernetes"
