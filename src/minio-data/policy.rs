@@ -66,6 +66,12 @@ pub fn stored(policy: &Value) -> Option<String> {
                 *excepted = list(excepted).cloned().chain(more).collect::<Value>();
             }
         }
+        if let Some(excepted) = statement.get_mut("NotResource") {
+            let buckets = buckets_of(excepted, !is_deny);
+            if !buckets.is_empty() {
+                *excepted = list(excepted).cloned().chain(buckets.into_iter().map(Value::String)).collect::<Value>();
+            }
+        }
         let more = implied(&actions, if is_deny { &DENIED_TOO[..] } else { &[] });
         let buckets = buckets_of(statement.get("Resource").unwrap_or(&Value::Null), is_deny);
         let mut copy = statement.clone();
@@ -106,10 +112,11 @@ fn implied(patterns: &Value, besides_versions: &[(Action, Action)]) -> Vec<Value
 }
 
 /// In MinIO, `BUCKET/*` also covers the bucket itself. Returns those buckets that are not among the resources.
-fn buckets_of(resources: &Value, is_deny: bool) -> Vec<String> {
+/// `is_withheld`: the resources are those of a Deny, or the exceptions of an Allow.
+fn buckets_of(resources: &Value, is_withheld: bool) -> Vec<String> {
     let all: Vec<&str> = list(resources).filter_map(Value::as_str).collect();
     // With a wildcard before its end, the pattern would also match other objects.
-    let is_safe = |bucket: &str| is_deny || !bucket.trim_end_matches('*').contains(['*', '?']);
+    let is_safe = |bucket: &str| is_withheld || !bucket.trim_end_matches('*').contains(['*', '?']);
     let buckets = all.iter().filter_map(|resource| resource.strip_suffix("/*"));
     let buckets = buckets.filter(|bucket| bucket.starts_with("arn:aws:s3:::") && !bucket.contains('/'));
     buckets.filter(|bucket| is_safe(bucket) && !all.contains(bucket)).map(str::to_owned).collect()
@@ -174,6 +181,17 @@ mod tests {
         assert!(may(&of("Allow", "s3:ListBucket", "jars/*"), Action::ListBucketVersions, "jars", ""));
         assert!(!may(&of("Allow", "s3:*", "jars/a/*"), Action::ListBucket, "jars", ""));
         assert!(!may(&of("Allow", "s3:*", "*s/*"), Action::GetObject, "pot", "jars"));
+    }
+
+    #[test]
+    fn excepting_all_objects_of_a_bucket_excepts_the_bucket_too() {
+        let but = |effect: &str, name: &str| json!({"Effect": effect, "Action": "s3:*", "NotResource": format!("arn:aws:s3:::{name}")});
+        let allowed = but("Allow", "jars/*");
+        assert!(!may(&allowed, Action::PutBucketPolicy, "jars", "") && may(&allowed, Action::ListBucket, "pots", ""));
+        let only = |name: &str| json!([{"Effect": "Allow", "Action": "s3:*", "Resource": "*"}, but("Deny", name)]);
+        assert!(may(&only("jars/*"), Action::ListBucket, "jars", ""));
+        assert!(!may(&only("jars/*"), Action::ListBucket, "pots", ""));
+        assert!(!may(&only("*s/*"), Action::GetObject, "pot", "jars"));
     }
 
     #[test]
