@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail};
 use onggi_base::private_file;
-use onggi_services::KeyPair;
+use onggi_services::{KeyPair, Secret};
 
 pub const ACCESS_KEY_VARIABLE: &str = "ONGGI_ROOT_ACCESS_KEY";
 pub const SECRET_KEY_VARIABLE: &str = "ONGGI_ROOT_SECRET_KEY";
@@ -16,10 +16,13 @@ pub fn path(data_dir: &Path) -> PathBuf {
     data_dir.join("root-credentials")
 }
 
-/// Returns the credentials from the environment, or else from disk.
+/// Returns a client's credentials from the environment, or else from disk. Unlike a new secret, one that came from
+/// another store may have spaces and any letters.
 pub fn find(data_dir: &Path) -> Result<Option<KeyPair>> {
-    match from_environment()? {
-        Some(credentials) => Ok(Some(credentials)),
+    let secret = std::env::var(SECRET_KEY_VARIABLE).ok();
+    let plain = secret.as_ref().map(|secret| secret.replace(|letter: char| letter == ' ' || !letter.is_ascii(), "x"));
+    match parse(std::env::var(ACCESS_KEY_VARIABLE).ok(), plain)?.zip(secret) {
+        Some((checked, secret)) => Ok(Some(KeyPair { secret: Secret::new(secret), ..checked })),
         None => read(&path(data_dir)),
     }
 }
