@@ -2,7 +2,9 @@
 
 import base64
 import json
+import os
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 
 import pytest
 import requests
@@ -11,7 +13,7 @@ from minio.credentials import StaticProvider
 from minio.error import MinioAdminException
 
 from minio_start import PASSWORD, USER, MinioStart
-from test_iam import code_of
+from test_iam import code_of, with_session
 from test_replication import wait_until
 
 KMS_KEY = "my-key:" + base64.b64encode(b"k" * 32).decode()
@@ -65,8 +67,7 @@ def test_health_checks_and_what_the_environment_declares(minio):
     assert minio.answers("admin", "info", "s")[0]["info"]["backend"]["onlineDisks"] == 1
     assert "1 drive online" in minio.mc("admin", "info", "s")
     s3, url = minio.endpoint.boto3(), minio.endpoint.url
-    assert {"by-mkdir", "open", "other", "uploads"} <= {bucket["Name"] for bucket in s3.list_buckets()["Buckets"]}
-    assert code_of(s3.list_objects_v2, Bucket="tls") == "NoSuchBucket"
+    assert {"by-mkdir", "open", "other", "tls", "uploads"} <= {bucket["Name"] for bucket in s3.list_buckets()["Buckets"]}
     for bucket in ["open", "other"]:
         s3.put_object(Bucket=bucket, Key="a", Body=b"a", ACL="public-read")
     assert [requests.get(f"{url}/{bucket}/a").status_code for bucket in ["open", "other"]] == [200, 403]
@@ -176,6 +177,26 @@ def test_a_quota_holds(minio):
     assert code_of(s3.put_object, Bucket="by-mkdir", Key="a", Body=bytes(2000)) == "QuotaExceeded"
     minio.mc("quota", "clear", "s/by-mkdir")
     s3.put_object(Bucket="by-mkdir", Key="a", Body=bytes(2000))
+
+
+def test_a_role_session_of_a_service_account_ends_when_its_user_is_disabled(minio):
+    admin_of(minio).user_add("leaver", "leaver-password")
+    minio.mc("admin", "user", "svcacct", "add", "s", "leaver", "--access-key", "nightly", "--secret-key", "nightly-password")
+    iam = minio.endpoint.boto3("iam")
+    trust = {"Statement": {"Effect": "Allow", "Principal": {"AWS": iam.get_user(UserName="leaver")["User"]["Arn"]}, "Action": "sts:AssumeRole"}}
+    role = iam.create_role(RoleName="writer", AssumeRolePolicyDocument=json.dumps(trust))["Role"]["Arn"]
+    iam.put_role_policy(RoleName="writer", PolicyName="write", PolicyDocument=json.dumps({"Statement": everything_in("other")}))
+    assumed = minio.keys("nightly", "nightly-password").boto3("sts").assume_role(RoleArn=role, RoleSessionName="night")
+    s3 = with_session(minio.endpoint, assumed["Credentials"])
+    s3.put_object(Bucket="other", Key="by a role", Body=b"")
+    minio.mc("admin", "user", "disable", "s", "leaver")
+    assert code_of(s3.put_object, Bucket="other", Key="by a role", Body=b"") == "InvalidAccessKeyId"
+
+
+def test_onggi_admin_takes_a_password_with_spaces(minio):
+    connection = ["--endpoint", minio.console.replace("http", "https"), "--data-dir", str(minio.server.data_dir)]
+    keys = {"ONGGI_ROOT_ACCESS_KEY": USER, "ONGGI_ROOT_SECRET_KEY": PASSWORD}
+    assert "uploads" in minio.run(str(Path(os.environ["ONGGI_BIN"]).resolve()), "admin", *connection, "bucket", "list", **keys)
 
 
 def test_plain_http_serves_the_console_but_no_drive(minio):

@@ -76,6 +76,10 @@ impl KeyLimits {
         self.layers.iter().flatten().any(Policy::asks_for_tags)
     }
 
+    pub fn deny_everything(&self) -> bool {
+        self.layers.iter().flatten().any(Policy::denies_everything)
+    }
+
     pub fn allow(&self, asker: Requester<'_>, ask: &Access) -> bool {
         self.allow_from(0, asker, ask)
     }
@@ -199,6 +203,24 @@ mod tests {
             assert!(!may(&limits, action, "jars", ""), "{action:?}");
         }
         assert!(!may(&limits, Action::BypassGovernanceRetention, "jars", "a"));
+    }
+
+    #[test]
+    fn only_a_deny_without_exceptions_denies_everything() {
+        let with = |more: Value| {
+            let mut statement = json!({"Effect": "Deny", "Action": "*", "Resource": "*"});
+            statement.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+            KeyLimits::of_key(&json!({"Statement": statement}).to_string()).unwrap().deny_everything()
+        };
+        assert!(with(json!({})));
+        for less in [
+            json!({"Effect": "Allow"}),
+            json!({"Action": "s3:*"}),
+            json!({"Resource": "arn:aws:s3:::*"}),
+            json!({"Condition": {"Bool": {"aws:SecureTransport": "false"}}}),
+        ] {
+            assert!(!with(less.clone()), "{less}");
+        }
     }
 
     #[test]

@@ -262,6 +262,15 @@ impl Policy {
             || self.says(Effect::Deny, asker, ask).next().is_some()
     }
 
+    /// Returns whether one statement denies every action on every resource, without a condition.
+    pub fn denies_everything(&self) -> bool {
+        self.statements.iter().any(|said| {
+            let is_everywhere = !said.resources.is_except && said.resources.items.contains(&Resource::Everything);
+            let is_always = said.conditions.is_empty() && said.actions.len() == Action::ALL.len();
+            said.effect == Effect::Deny && is_everywhere && is_always
+        })
+    }
+
     fn says(&self, effect: Effect, asker: Requester<'_>, ask: &Access) -> impl Iterator<Item = &Statement> {
         self.statements.iter().filter(move |said| {
             // As on AWS, `NotPrincipal` spares an IAM user or role only if it names that, and not its account.

@@ -176,7 +176,11 @@ impl IdentityService {
             SessionParent::User(user) => Some(self.principal_of_account(UserId(user)).await?),
             SessionParent::Bearer => None,
         };
+        // That is how an IAM user is disabled, and the session of a role does not have its parent's policies.
+        let is_shut_out =
+            parent.as_ref().and_then(|parent| parent.limits.as_deref()).is_some_and(KeyLimits::deny_everything);
         let principal = match session.role {
+            Some(_) if is_shut_out => return Err(Error::Disabled),
             Some(role) => self.principal_of_role(role).await?,
             None => parent.ok_or(Error::UnknownAccessKey)?,
         };
