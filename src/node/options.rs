@@ -76,7 +76,8 @@ impl SharedMemory {
 pub fn engine(config: &Config, data_dir: &Path, memory: &SharedMemory) -> EngineOptions {
     let storage = &config.storage;
     let mut options = EngineOptions::new(data_dir.to_path_buf());
-    options.rotates = None;
+    let is_fast = !storage.detect_devices || crate::devices::is_metadata_dir(config, data_dir);
+    options.rotates = is_fast.then_some(false);
     options.reserve.store_bytes = storage.reserve_bytes.0;
     options.reserve.change_bytes = storage.reserve_bytes.0 / 2;
     options.rocks.block_cache = memory.block_cache.clone();

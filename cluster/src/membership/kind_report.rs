@@ -2,6 +2,7 @@
 //! Invariant: nothing is committed while the record is correct, before format level 3, or in a cluster of hard disks.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use onggi_storage_engine::StorageEngine;
@@ -26,7 +27,7 @@ const MARGIN_BYTES_MAX: u64 = 2 << 30;
 pub(crate) struct KindReport {
     pub parts: Parts,
     pub kind: DiskKind,
-    pub engine: StorageEngine,
+    pub engine: Arc<StorageEngine>,
 }
 
 impl KindReport {

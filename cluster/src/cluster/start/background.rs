@@ -71,7 +71,7 @@ impl Starting {
             tasks.spawn("placement", |stop| follower.run(stop));
             let report = LevelReport { node, system: groups.system().clone(), metadata: metadata.clone(), level };
             tasks.spawn("level report", |stop| report.run(stop));
-            let kind = KindReport { parts: parts.clone(), kind: options.disk_kind, engine: cluster.engine().clone() };
+            let kind = KindReport { parts: parts.clone(), kind: options.disk_kind, engine: self.engine.clone() };
             tasks.spawn_resumable("kind report", kind.run());
             tasks.spawn_resumable("disk latency", self.latency.run());
             tasks.spawn("residents", |stop| residents.run(stop));
