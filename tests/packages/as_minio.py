@@ -54,8 +54,9 @@ class Container:
 
     def run(self, script):
         """Like `docker exec`."""
-        namespaces = f"/proc/{self.process.pid}/ns"
-        enter = ["nsenter", f"--mount={namespaces}/mnt", f"--pid={namespaces}/pid_for_children"]
+        # Without --root, entering the mounts would leave the folder in which the tests run.
+        at = f"/proc/{self.process.pid}"
+        enter = ["nsenter", f"--mount={at}/ns/mnt", f"--pid={at}/ns/pid_for_children", f"--root={at}/root", f"--wd={at}/root"]
         return subprocess.run([*enter, *self.jail, "sh", "-ec", script], check=False, capture_output=True, text=True)
 
     def wait_until(self, what, holds, may_end=False):
