@@ -8,7 +8,8 @@ export CARGO_TARGET_DIR ?= $(CACHE)/onggi-target
 export CARGO_MAKEFLAGS :=
 DATA_DIR ?= onggi-data
 
-# A binary to make packages of, instead of compiling one.
+ARCHITECTURES ?= x86_64 aarch64
+# A binary to make packages of, instead of compiling one for each architecture.
 BINARY ?=
 
 SEEDS ?= 400
@@ -19,7 +20,7 @@ help:
 	@echo "make run     build quickly and start a node on this machine (DATA_DIR=$(DATA_DIR))"
 	@echo "make build   the fully optimised binary, $(CARGO_TARGET_DIR)/release/onggi"
 	@echo "make cluster start three nodes on this machine, and say how to break one and watch it heal"
-	@echo "make packages  a .deb, an .rpm, a tarball and a container image, in $(CARGO_TARGET_DIR)/packages; of BINARY, if it is given"
+	@echo "make packages  a .deb, an .rpm, a tarball and a container image for ARCHITECTURES='$(ARCHITECTURES)', in $(CARGO_TARGET_DIR)/packages; of BINARY, if it is given"
 	@echo "make release VERSION=1.2.0  set the version, commit, make the packages, tag (docs/internals/testing.md)"
 	@echo "make test-packages  install and use them in a new Debian"
 	@echo "make test    every test: Rust, then real S3 clients against the real binary"
@@ -42,9 +43,13 @@ build:
 	@.ci/setup
 	cargo build --release --locked --bin onggi
 
-packages: $(if $(BINARY),,build)
-	@.ci/setup packages
-	@.ci/packages/build $(or $(BINARY),$(CARGO_TARGET_DIR)/release/onggi)
+packages:
+	@.ci/setup packages $(ARCHITECTURES)
+ifeq ($(BINARY),)
+	@.ci/setup
+	@for architecture in $(ARCHITECTURES); do .ci/packages/compile $$architecture || exit; done
+endif
+	@.ci/packages/build $(or $(BINARY),$(ARCHITECTURES:%=$(CARGO_TARGET_DIR)/%-unknown-linux-gnu/release/onggi))
 
 release:
 	@.ci/release $(VERSION)

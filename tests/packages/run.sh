@@ -7,6 +7,13 @@ cd "$(dirname "$0")/../.."
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 
+# A program that is linked against this machine's libraries must not pass for one that runs on old systems.
+echo 'int main() { throw 1; }' | c++ -x c++ -Wl,-rpath,/elsewhere -o "$scratch/of-this-machine" -
+.ci/packages/check "$scratch/of-this-machine" 2> "$scratch/log" && { echo "FAILED: check accepts anything"; exit 1; }
+for reason in 'needs [libstdc++' 'needs symbols of GLIBC_2.34' 'looks for libraries in [/elsewhere]'; do
+    grep -qF "$reason" "$scratch/log" || { echo "FAILED: check does not say: $reason"; exit 1; }
+done
+
 # Binaries of `.ci/cargo` use RocksDB's libraries in the cache, which no package of Debian has.
 mkdir -p "$scratch/test/libraries"
 ldd "$binary" | sed -n 's,.* => \(/.*\) (0x.*,\1,p' | grep -Ev '^/(usr/)?lib' | xargs -r cp -t "$scratch/test/libraries"
