@@ -378,7 +378,7 @@ impl Host {
         for node in in_use.into_iter().filter(|_| works) {
             let Some(why) = node.failure().filter(|_| !node.is_being_cured()) else { continue };
             let (number, disk) = (node.number().0, node.data_dir.display().to_string());
-            tracing::error!(node = number, disk, why, "a disk failed and is not used until a restart");
+            tracing::error!(node = number, disk, why, "a disk failed and is no longer used");
             node.mark_failed(&self.parts.nodes, why);
             let (nodes, lost) = (self.parts.nodes.clone(), node.number());
             spawn(async move { node.stop(&nodes).await });

@@ -1,4 +1,4 @@
-//! Health: whether a disk can be written to. A failed disk stays so until a restart (`Poison`), and a full one recovers
+//! Health: whether a disk can be written to. A failed disk stays so until it is opened again (`Poison`), and a full one recovers
 //! by itself.
 //! Owns: the last known free space, and how much of it is reserved for which writes.
 //! Invariant: because of the reserves, RocksDB and the extents never hit a full disk in the middle of a write. The
@@ -80,7 +80,7 @@ pub struct HealthStatus {
     pub takes_objects: bool,
     pub takes_changes: bool,
     pub lacks_inodes: bool,
-    /// Why the disk takes no writes until a restart, if it has failed.
+    /// Why the disk takes no writes, if it has failed.
     pub failed: Option<String>,
 }
 
@@ -334,7 +334,7 @@ impl Poison {
         if self.inner.cause.set(cause.clone()).is_ok() {
             match is_curable {
                 true => tracing::warn!(error = %cause, "the disk takes no writes until it is opened again"),
-                false => tracing::error!(error = %cause, "disk failed: no more writes until a restart"),
+                false => tracing::error!(error = %cause, "a disk failed and takes no more writes"),
             }
             self.inner.has_cause.cancel();
         }

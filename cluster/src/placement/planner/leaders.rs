@@ -1,5 +1,6 @@
 //! Decides which of its nodes should lead each group, so that nodes lead groups in proportion to their replicas.
-//! Owns: the choice, among the fastest disks of a group. A leader that may stay does so, unless its node leads more than its share.
+//! Owns: the choice, among the fastest disks of a group. A leader that may stay does so, unless its node leads more than
+//! its share.
 
 use std::collections::{BTreeMap, BTreeSet};
 
