@@ -30,7 +30,7 @@ use onggi_base::http::xml_writer::XmlWriter;
 use onggi_client::connection::ConnectionArguments;
 use onggi_client::https::{AdminClient, authority};
 use onggi_client::store::{Call, Store, has_code, status_of, unless_missing};
-use onggi_minio_data::{Data, Secrets, ellipses};
+use onggi_minio_data::{Data, Secrets, bucket_policy, ellipses};
 use onggi_s3::xml::reader::{Element, parse_tree};
 use onggi_services::{KeyPair, Secret};
 
@@ -324,6 +324,9 @@ impl Import<'_> {
             Some(document) => {
                 let document = match (setting, &self.ceph) {
                     ("policy", Some(ceph)) => ceph.policy(document).await?,
+                    ("policy", None) if self.from.is_minio(bucket.source).await? => {
+                        bucket_policy::translated(&document).map_or(document, Bytes::from)
+                    }
                     ("lifecycle", _) => with_filters(&root).map_or(document, Bytes::from),
                     _ => document,
                 };

@@ -50,6 +50,15 @@ impl<'a> Source<'a> {
         }
     }
 
+    /// Asks for the policy of `bucket`, which must have one, because the key may be allowed little else.
+    pub async fn is_minio(self, bucket: &str) -> Result<bool> {
+        let Self::Store(store) = self else { return Ok(true) };
+        let headers = store.headers(get(bucket, "policy")).await?;
+        let is_named = headers.get("server").is_some_and(|server| server.as_bytes().starts_with(b"MinIO"));
+        // A proxy may have replaced the name.
+        Ok(is_named || (headers.contains_key("x-amz-id-2") && headers.contains_key("x-ratelimit-remaining")))
+    }
+
     /// For a setting in XML.
     pub async fn document(self, bucket: &str, name: &str) -> Result<Option<Element>> {
         match self {

@@ -2,6 +2,7 @@
 //! Also has the formats that the importer shares with `onggi-minio`: ellipses, policies and sealed texts.
 //! Invariant: files are only read, and what cannot be read is named.
 
+pub mod bucket_policy;
 mod cipher;
 mod disks;
 pub mod ellipses;

@@ -17,7 +17,7 @@ const OF_VERSIONS: [(Action, Action); 5] = [
     (Action::DeleteObjectTagging, Action::DeleteObjectVersionTagging),
 ];
 /// The second action would get round a Deny of the first. In MinIO, only its policy makes a bucket public.
-const DENIED_TOO: [(Action, Action); 3] = [
+pub(crate) const DENIED_TOO: [(Action, Action); 3] = [
     (Action::DeleteObject, Action::DeleteObjectVersion),
     (Action::PutBucketPolicy, Action::PutBucketAcl),
     (Action::PutBucketPolicy, Action::PutBucketPublicAccessBlock),
@@ -104,7 +104,7 @@ fn named(patterns: &Value) -> Vec<Action> {
 }
 
 /// Returns the actions that the patterns do not name, and stand for in MinIO.
-fn implied(patterns: &Value, besides_versions: &[(Action, Action)]) -> Vec<Value> {
+pub(crate) fn implied(patterns: &Value, besides_versions: &[(Action, Action)]) -> Vec<Value> {
     let named = named(patterns);
     let pairs = OF_VERSIONS.iter().chain(besides_versions);
     let missing = pairs.filter(|(first, second)| named.contains(first) && !named.contains(second));

@@ -1,0 +1,81 @@
+//! How a bucket policy of MinIO's is stored so that it means the same here.
+//! Unlike in MinIO's policies of users, resources have their meaning in S3: `BUCKET/*` does not cover the bucket.
+
+use onggi_services::access::policy::Action;
+use serde_json::{Value, json};
+
+use crate::policy::{DENIED_TOO, implied, list};
+
+/// In a bucket policy, MinIO allows and denies the second action with the first.
+const COVERED: [(Action, Action); 2] =
+    [(Action::GetObjectVersion, Action::GetObject), (Action::DeleteObject, Action::DeleteObjectVersion)];
+
+/// Returns `None` if the document needs no change, or is no JSON.
+pub fn translated(document: &[u8]) -> Option<String> {
+    let mut policy: Value = serde_json::from_slice(document).ok()?;
+    let before: Vec<Value> = list(&policy["Statement"]).cloned().collect();
+    let has_deny = before.iter().any(|statement| statement["Effect"] == "Deny");
+    let after: Vec<Value> = before.iter().map(|statement| translate(statement.clone(), has_deny)).collect();
+    if after == before {
+        return None;
+    }
+    policy["Statement"] = Value::Array(after);
+    sort_texts(&mut policy);
+    Some(policy.to_string())
+}
+
+fn translate(mut statement: Value, has_deny: bool) -> Value {
+    let is_deny = statement["Effect"] == "Deny";
+    let Some(elements) = statement.as_object_mut() else { return statement };
+    // MinIO writes an empty `Resource` beside a `NotResource`.
+    elements.retain(|_, value| !value.as_array().is_some_and(Vec::is_empty));
+    for (name, is_withheld) in [("Action", is_deny), ("NotAction", !is_deny)] {
+        let Some(actions) = elements.get_mut(name) else { continue };
+        let mut pairs = COVERED.to_vec();
+        pairs.extend(DENIED_TOO.into_iter().filter(|pair| is_withheld && !COVERED.contains(pair)));
+        let more = implied(actions, &pairs);
+        if !more.is_empty() {
+            *actions = list(actions).cloned().chain(more).collect::<Value>();
+        }
+    }
+    // MinIO applies the policy only to anonymous requests. An Allow is limited too, or signing would get round the Deny.
+    if has_deny {
+        let conditions = elements.entry("Condition").or_insert(json!({})).as_object_mut();
+        let equal = conditions.and_then(|all| all.entry("StringEquals").or_insert(json!({})).as_object_mut());
+        if let Some(equal) = equal {
+            equal.entry("aws:PrincipalType").or_insert(json!("Anonymous"));
+        }
+    }
+    statement
+}
+
+/// A running MinIO writes its lists in another order each time. The parser has limited the depth.
+fn sort_texts(value: &mut Value) {
+    match value {
+        Value::Array(items) if items.iter().all(Value::is_string) => items.sort_by_key(Value::to_string),
+        Value::Array(items) => items.iter_mut().for_each(sort_texts),
+        Value::Object(elements) => elements.values_mut().for_each(sort_texts),
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::translated;
+
+    fn of(effect: &str, actions: Value) -> Option<String> {
+        let statement = json!({"Effect": effect, "Principal": "*", "Action": actions, "Resource": "arn:aws:s3:::a/*"});
+        translated(json!({"Statement": [statement]}).to_string().as_bytes())
+    }
+
+    #[test]
+    fn only_what_would_change_its_meaning_is_changed_and_always_alike() {
+        assert_eq!((of("Allow", json!("s3:PutObject")), of("Allow", json!("s3:Get*"))), (None, None));
+        let denied = of("Deny", json!(["s3:GetObject", "s3:DeleteObject"])).unwrap();
+        assert!(denied.contains("s3:GetObjectVersion") && denied.contains("s3:DeleteObjectVersion"), "{denied}");
+        assert_eq!(of("Deny", json!(["s3:DeleteObject", "s3:GetObject"])).unwrap(), denied);
+        assert_eq!(translated(denied.as_bytes()), None);
+    }
+}
