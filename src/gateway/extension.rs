@@ -68,6 +68,9 @@ pub trait Extension: Send + Sync + 'static {
     /// Returns whether a request names the key of `import`. The APIs verify its signature.
     fn is_of_import(&self, headers: &HeaderMap) -> bool;
 
+    /// Returns whether `answer` takes this path of the S3 port also while `import` runs.
+    fn answers_during_import(&self, path: &str) -> bool;
+
     /// Returns sentences for the log and the status.
     fn warnings(&self) -> Vec<String>;
 

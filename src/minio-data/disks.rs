@@ -1,12 +1,13 @@
 //! Which directories are disks of MinIO's, and how they form erasure sets. Each says so in its `format.json`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
+
+use crate::files::{DiskPath, FileKind};
 
 /// The folder of MinIO's own files.
 pub const SYSTEM: &str = ".minio.sys";
@@ -30,7 +31,7 @@ pub struct Set {
 }
 
 pub struct Disk {
-    pub root: PathBuf,
+    pub root: DiskPath,
     /// It has replaced another one and is not filled yet, so what it lacks may exist.
     pub is_healing: bool,
 }
@@ -46,9 +47,9 @@ pub fn holds_data(directory: &Path) -> bool {
 }
 
 impl Layout {
-    pub fn open(directories: &[PathBuf]) -> Result<Self> {
+    pub fn open(directories: &[DiskPath]) -> Result<Self> {
         let (mut warnings, mut deployments) = (Vec::new(), BTreeSet::new());
-        let mut pools: BTreeMap<_, BTreeMap<String, &PathBuf>> = BTreeMap::new();
+        let mut pools: BTreeMap<_, BTreeMap<String, &DiskPath>> = BTreeMap::new();
         for directory in directories {
             match format_of(directory) {
                 Ok(Format::Plain) => {
@@ -69,9 +70,9 @@ impl Layout {
         ensure!(deployments.len() == 1, "the directories belong to different MinIOs: import one after the other");
         let mut sets = Vec::new();
         for (ids, roots) in pools.iter().flat_map(|(sets, roots)| sets.iter().map(move |ids| (ids, roots))) {
-            let disk = |root: &&PathBuf| Disk {
-                root: root.to_path_buf(),
-                is_healing: root.join(SYSTEM).join("buckets/.healing.bin").exists(),
+            let disk = |root: &&DiskPath| Disk {
+                root: DiskPath::clone(root),
+                is_healing: root.join(SYSTEM).join("buckets/.healing.bin").kind().is_ok(),
             };
             let set = Set { width: ids.len(), disks: ids.iter().filter_map(|id| roots.get(id)).map(disk).collect() };
             if set.missing() > 0 {
@@ -123,12 +124,12 @@ impl Set {
     }
 }
 
-fn folders_in(root: &Path) -> Result<Vec<String>> {
+fn folders_in(root: &DiskPath) -> Result<Vec<String>> {
     let mut names = Vec::new();
-    for entry in fs::read_dir(root)? {
+    for entry in root.entries()? {
         let entry = entry?;
-        let name = entry.file_name().to_string_lossy().into_owned();
-        if !name.starts_with('.') && name != "lost+found" && entry.path().is_dir() {
+        let (name, is_folder) = (entry.name, matches!(entry.kind, FileKind::Folder | FileKind::LinkToFolder));
+        if !name.starts_with('.') && name != "lost+found" && is_folder {
             ensure!(names.len() < BUCKETS_MAX, "it has more than {BUCKETS_MAX} folders");
             names.push(name);
         }
@@ -136,7 +137,7 @@ fn folders_in(root: &Path) -> Result<Vec<String>> {
     Ok(names)
 }
 
-fn format_of(directory: &Path) -> Result<Format> {
+fn format_of(directory: &DiskPath) -> Result<Format> {
     let format = read_json(&directory.join(SYSTEM).join("format.json"))?.context("it has no .minio.sys/format.json")?;
     let text = |value: &Value| value.as_str().unwrap_or("").to_owned();
     match format["format"].as_str() {
@@ -152,10 +153,10 @@ fn format_of(directory: &Path) -> Result<Format> {
 }
 
 /// `None`: there is no such file, or it is empty.
-pub fn read_json(path: &Path) -> Result<Option<Value>> {
-    let Some(file) = unless_absent(File::open(path))? else { return Ok(None) };
+pub fn read_json(path: &DiskPath) -> Result<Option<Value>> {
+    let Some(file) = unless_absent(path.open())? else { return Ok(None) };
     let mut text = Vec::new();
-    file.take(JSON_BYTES_MAX).read_to_end(&mut text)?;
+    unless_absent(file.take(JSON_BYTES_MAX).read_to_end(&mut text))?;
     Ok(if text.is_empty() { None } else { Some(serde_json::from_slice(&text)?) })
 }
 

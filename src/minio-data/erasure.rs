@@ -4,10 +4,7 @@
 //! Invariant: no shard is used before its checksum is verified.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io::{self, BufRead, BufReader};
-use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
@@ -15,6 +12,7 @@ use blake2::{Blake2b512, Digest};
 use highway::{HighwayHash, HighwayHasher, Key};
 use ring::digest::{Context, SHA256};
 
+use crate::files::DiskPath;
 use crate::stream::{Stream, blocks};
 use crate::version::Part;
 
@@ -35,11 +33,11 @@ pub struct Code {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Place {
     /// At this offset of an `xl.meta`.
-    Inline(PathBuf, u64),
+    Inline(DiskPath, u64),
     /// In a folder with a file for each part.
-    Parts(PathBuf),
+    Parts(DiskPath),
     /// The same, with the checksums of the parts that have one for the whole file.
-    Legacy(PathBuf, Arc<BTreeMap<u64, (Algorithm, Vec<u8>)>>),
+    Legacy(DiskPath, Arc<BTreeMap<u64, (Algorithm, Vec<u8>)>>),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -123,23 +121,23 @@ fn read_shard(
         if !*is_intact.get_or_insert_with(verify) {
             return None;
         }
-        File::open(&path).ok()?.read_exact_at(&mut read, block.checked_mul(step)?).ok()?;
+        path.read_exact_at(&mut read, block.checked_mul(step)?).ok()?;
         return Some(read);
     }
     let offset = block.checked_mul(step + CHECKSUM_BYTES as u64)?;
     let (file, start) = match place {
-        Place::Inline(path, start) => (File::open(path), *start),
-        Place::Parts(folder) | Place::Legacy(folder, _) => (File::open(folder.join(format!("part.{part}"))), 0),
+        Place::Inline(path, start) => (path.clone(), *start),
+        Place::Parts(folder) | Place::Legacy(folder, _) => (folder.join(format!("part.{part}")), 0),
     };
     let mut read = vec![0; CHECKSUM_BYTES + bytes];
-    file.ok()?.read_exact_at(&mut read, start.checked_add(offset)?).ok()?;
+    file.read_exact_at(&mut read, start.checked_add(offset)?).ok()?;
     let checksum = HighwayHasher::new(CHECKSUM_KEY).hash256(&read[CHECKSUM_BYTES..]).map(u64::to_le_bytes);
     let is_intact = read.drain(..CHECKSUM_BYTES).as_slice() == checksum.as_flattened();
     is_intact.then_some(read)
 }
 
-fn checksum_of(path: &Path, algorithm: Algorithm) -> io::Result<Vec<u8>> {
-    let mut file = BufReader::with_capacity(256 << 10, File::open(path)?);
+fn checksum_of(path: &DiskPath, algorithm: Algorithm) -> io::Result<Vec<u8>> {
+    let mut file = BufReader::with_capacity(256 << 10, path.open()?);
     let (mut blake, mut highway, mut sha) =
         (Blake2b512::new(), HighwayHasher::new(CHECKSUM_KEY), Context::new(&SHA256));
     loop {

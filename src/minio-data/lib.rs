@@ -7,6 +7,7 @@ mod cipher;
 mod disks;
 pub mod ellipses;
 mod erasure;
+mod files;
 mod iam;
 mod plain;
 pub mod policy;
@@ -32,6 +33,7 @@ use anyhow::{Context, Result, ensure};
 
 pub use crate::disks::holds_data;
 use crate::disks::{Layout, SYSTEM};
+pub use crate::files::{DiskPath, Entry, FileKind, Remote};
 pub use crate::iam::{Group, Iam, ServiceAccount, User};
 pub use crate::secrets::Secrets;
 pub use crate::settings::Settings;
@@ -80,26 +82,17 @@ pub fn survey(directories: &[PathBuf]) -> Result<Option<Size>> {
     if !directories.iter().any(|directory| holds_data(directory)) {
         return Ok(None);
     }
-    let (data, mut size) = (Data::open(directories, Secrets::default())?, Size::default());
-    for bucket in data.buckets() {
-        size.buckets += 1;
-        // The import names what cannot be read.
-        let versions = data.keys(bucket).flatten().flat_map(|key| key.versions.unwrap_or_default());
-        for version in versions.filter(|version| !matches!(version.state, State::Leftover(_))) {
-            size.versions += 1;
-            size.bytes = size.bytes.saturating_add(version.bytes);
-            if let Some(small) = usize::try_from(version.bytes >> 16).ok().and_then(|at| size.small_bytes.get_mut(at)) {
-                *small += version.bytes;
-            }
-        }
-    }
-    Ok(Some(size))
+    Ok(Some(Data::open(directories, Secrets::default())?.size()))
 }
 
 impl Data {
     /// The order of the directories does not matter.
     pub fn open(directories: &[PathBuf], secrets: Secrets) -> Result<Self> {
-        let data = Self { layout: Arc::new(Layout::open(directories)?), secrets: Arc::new(secrets) };
+        Self::of_disks(&directories.iter().map(DiskPath::local).collect::<Vec<_>>(), secrets)
+    }
+
+    pub fn of_disks(disks: &[DiskPath], secrets: Secrets) -> Result<Self> {
+        let data = Self { layout: Arc::new(Layout::open(disks)?), secrets: Arc::new(secrets) };
         // The file is only a second opinion, so its damage stops nothing.
         let pools = data.document("pool.bin").ok().flatten().and_then(|file| settings::pools_in_use(&file));
         let (pools, found) = (pools.unwrap_or_default(), data.layout.pools);
@@ -110,6 +103,26 @@ impl Data {
             pools.join(" ")
         );
         Ok(data)
+    }
+
+    /// Reads the metadata of every key, but no data.
+    pub fn size(&self) -> Size {
+        let (data, mut size) = (Self { layout: self.layout.clone(), secrets: Arc::default() }, Size::default());
+        for bucket in data.buckets() {
+            size.buckets += 1;
+            // The import names what cannot be read.
+            let versions = data.keys(bucket).flatten().flat_map(|key| key.versions.unwrap_or_default());
+            for version in versions.filter(|version| !matches!(version.state, State::Leftover(_))) {
+                size.versions += 1;
+                size.bytes = size.bytes.saturating_add(version.bytes);
+                if let Some(small) =
+                    usize::try_from(version.bytes >> 16).ok().and_then(|at| size.small_bytes.get_mut(at))
+                {
+                    *small += version.bytes;
+                }
+            }
+        }
+        size
     }
 
     pub fn secrets(&self) -> &Secrets {
@@ -134,7 +147,9 @@ impl Data {
         let mut versions = Vec::new();
         for set in &self.layout.sets {
             let found = match self.layout.is_plain {
-                true => set.disks.iter().filter_map(|disk| plain::find(&disk.root, bucket, key).transpose()).collect(),
+                true => {
+                    set.disks.iter().filter_map(|disk| plain::find(disk.root.path(), bucket, key).transpose()).collect()
+                }
                 false => quorum::find(set, bucket, key),
             };
             versions.extend(found?.into_iter().map(|found| Version::new(found, (bucket, key), &self.secrets)));

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::disks::{SYSTEM, read_json, unless_absent};
+use crate::files::DiskPath;
 use crate::version::{Fields, Location, NULL, Part, Stored, Verdict, stored_bytes};
 
 const ETAG_OF_NOTHING: &str = "d41d8cd98f00b204e9800998ecf8427e";
@@ -29,7 +30,7 @@ pub fn find(root: &Path, bucket: &str, key: &str) -> Result<Option<Stored>> {
     let bytes = if is_folder { 0 } else { file.len() };
     let notes = match is_folder || bucket == SYSTEM {
         true => None,
-        false => read_json(&root.join(SYSTEM).join("buckets").join(bucket).join(key).join("fs.json"))
+        false => read_json(&DiskPath::local(root).join(SYSTEM).join("buckets").join(bucket).join(key).join("fs.json"))
             .context("its fs.json cannot be read")?,
     };
     let notes = notes.unwrap_or_default();

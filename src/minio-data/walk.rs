@@ -1,14 +1,13 @@
 //! The names below a folder on all disks, in the order of S3 keys. Whether a name is a key, its metadata tells.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow};
 
 use crate::disks::{Layout, unless_absent};
+use crate::files::{DiskPath, Entry, FileKind};
 
 /// Ends the name of the folder of a key that ends with a slash.
 pub const SLASH: &str = "__XLDIR__";
@@ -109,31 +108,28 @@ impl Walk {
             let folder = disk.root.join(&self.top).join(prefix);
             [folder.with_file_name("xl.meta"), folder.join("xl.json"), folder.join("xl.meta")]
                 .iter()
-                .any(|file| file.is_file())
+                .any(DiskPath::is_file)
         })
     }
 
-    fn add(&self, path: &Path, folder: &mut Folder) -> io::Result<()> {
+    fn add(&self, path: &DiskPath, folder: &mut Folder) -> io::Result<()> {
         let mut has_parts = None;
-        for entry in unless_absent(fs::read_dir(path))?.into_iter().flatten() {
-            let entry = entry?;
-            let kind = entry.file_type()?;
-            let is_folder = kind.is_dir();
-            let is_link = kind.is_symlink() && entry.path().is_dir();
+        for entry in unless_absent(path.entries())?.into_iter().flatten() {
+            let Entry { name, is_text, kind } = entry?;
+            let (is_folder, is_link) = (kind == FileKind::Folder, kind == FileKind::LinkToFolder);
             if !is_folder && !is_link && !self.layout.is_plain {
-                let name = entry.file_name().to_string_lossy().into_owned();
                 let is_part =
                     name.starts_with("part.") && *has_parts.get_or_insert_with(|| self.has_parts(&folder.prefix));
                 if is_part || name.starts_with("xl.meta") || name == "xl.json" {
                     continue;
                 }
             }
-            let names = match entry.file_name().into_string() {
-                Err(name) => vec![(name.to_string_lossy().into_owned(), Kind::NoText)],
-                Ok(name) if is_link => vec![(name, Kind::Link)],
-                Ok(name) if !is_folder => vec![(name, if self.layout.is_plain { Kind::Key } else { Kind::Stray })],
-                Ok(name) if self.layout.is_plain => vec![(name + "/", Kind::Folder)],
-                Ok(name) => match name.strip_suffix(SLASH) {
+            let names = match name {
+                name if !is_text => vec![(name, Kind::NoText)],
+                name if is_link => vec![(name, Kind::Link)],
+                name if !is_folder => vec![(name, if self.layout.is_plain { Kind::Key } else { Kind::Stray })],
+                name if self.layout.is_plain => vec![(name + "/", Kind::Folder)],
+                name => match name.strip_suffix(SLASH) {
                     Some(stem) => vec![(format!("{stem}/"), Kind::Key), (format!("{name}/"), Kind::Folder)],
                     None => vec![(format!("{name}/"), Kind::Folder), (name, Kind::Key)],
                 },

@@ -2,7 +2,6 @@
 //! `xl.meta`, and take it over into MessagePack when the key gets a version.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -11,6 +10,7 @@ use time::format_description::well_known::Rfc3339;
 
 use crate::disks::read_json;
 use crate::erasure::{Algorithm, Code, Place};
+use crate::files::DiskPath;
 use crate::version::{Fields, NULL, Part, stored_bytes};
 use crate::xl_meta::{Kind, Record, Write};
 
@@ -38,14 +38,14 @@ struct Legacy {
 }
 
 /// `folder` is that of the key.
-pub fn read(path: &Path, folder: &Path) -> Result<Record> {
+pub fn read(path: &DiskPath, folder: &DiskPath) -> Result<Record> {
     let json = read_json(path)?.context("it is empty")?;
     ensure!(json["erasure"]["algorithm"] == CODE, "its erasure code is unknown");
     of_json(&json).context("it has an unknown form")?.record(folder)
 }
 
 /// `object` is an entry of an `xl.meta`.
-pub fn taken_over(object: &rmpv::Value, folder: &Path) -> Result<Record> {
+pub fn taken_over(object: &rmpv::Value, folder: &DiskPath) -> Result<Record> {
     ensure!(object["Erasure"]["Algorithm"].as_str() == Some(CODE), "its erasure code is unknown");
     of_message_pack(object).context("a version of before 2020 has an unknown form")?.record(folder)
 }
@@ -106,7 +106,7 @@ fn new_part(number: Option<u64>, stored_bytes: Option<u64>, bytes: Option<u64>) 
 }
 
 impl Legacy {
-    fn record(self, folder: &Path) -> Result<Record> {
+    fn record(self, folder: &DiskPath) -> Result<Record> {
         let Self { modified_ns, bytes, code, fields, parts, checksums } = self;
         let (code, shard) = Code::with_shard(code)?;
         ensure!(stored_bytes(&parts) == Some(bytes), "its parts do not add up to its size");
@@ -116,7 +116,7 @@ impl Legacy {
         }
         let of_files = known.into_iter().filter_map(|(part, (kind, sum))| Some((part, (kind?, sum)))).collect();
         let has_stayed = parts.iter().any(|part| folder.join(format!("part.{}", part.number)).is_file());
-        let place = Place::Legacy(if has_stayed { folder.to_owned() } else { folder.join(MOVED) }, Arc::new(of_files));
+        let place = Place::Legacy(if has_stayed { folder.clone() } else { folder.join(MOVED) }, Arc::new(of_files));
         let kind = Kind::Object { folder: MOVED.to_owned(), code, parts };
         Ok(Record { write: Write { modified_ns, id: NULL.to_owned(), kind }, fields, shard: Some((shard, place)) })
     }

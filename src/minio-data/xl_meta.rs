@@ -2,9 +2,7 @@
 //! The file is `XL2 `, two format numbers, the versions in MessagePack, their checksum, and the shards of small objects.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io::{BufReader, Read, Seek};
-use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
 use rmp::decode::{read_bin_len, read_int, read_map_len, read_str_len};
@@ -12,6 +10,7 @@ use rmpv::Value;
 
 use crate::disks::unless_absent;
 use crate::erasure::{Code, Place};
+use crate::files::{DiskFile, DiskPath, FileKind};
 use crate::version::{Fields, NULL, Part, stored_bytes};
 use crate::xl_json;
 
@@ -42,24 +41,24 @@ pub struct Record {
 }
 
 /// Reads the file in the folder of a key. `None`: there is none.
-pub fn read(folder: &Path) -> Result<Option<Vec<Record>>> {
+pub fn read(folder: &DiskPath) -> Result<Option<Vec<Record>>> {
     let path = folder.join("xl.meta");
-    let Some(file) = unless_absent(path.metadata())? else {
+    let Some(kind) = unless_absent(path.kind())? else {
         let old = folder.join("xl.json");
         let read = || xl_json::read(&old, folder).map(|record| vec![record]).context("its xl.json cannot be read");
         return old.is_file().then(read).transpose();
     };
     // A key may end with this name.
-    if file.is_dir() {
+    if kind == FileKind::Folder {
         return Ok(None);
     }
     // Opening a pipe would never end.
-    ensure!(file.is_file(), "its xl.meta is no regular file");
-    let file = File::open(&path)?;
+    ensure!(kind == FileKind::File, "its xl.meta is no regular file");
+    let file = path.open()?;
     parse(&mut BufReader::new(file), folder, &path).map(Some).context("its xl.meta cannot be read")
 }
 
-fn parse(file: &mut BufReader<File>, folder: &Path, path: &Path) -> Result<Vec<Record>> {
+fn parse(file: &mut BufReader<DiskFile>, folder: &DiskPath, path: &DiskPath) -> Result<Vec<Record>> {
     let mut head = [0; 8];
     file.read_exact(&mut head)?;
     let minor = match &head {
@@ -80,7 +79,7 @@ fn parse(file: &mut BufReader<File>, folder: &Path, path: &Path) -> Result<Vec<R
     let mut inline = BTreeMap::new();
     let _ = find_inline(file, &mut inline);
     let place = |id: &str, data: &str| match inline.get(id).or_else(|| inline.get(data)) {
-        Some(offset) => Place::Inline(path.to_owned(), *offset),
+        Some(offset) => Place::Inline(path.clone(), *offset),
         None => Place::Parts(folder.join(data)),
     };
     let rest = &mut bytes.as_slice();
@@ -103,7 +102,7 @@ fn parse(file: &mut BufReader<File>, folder: &Path, path: &Path) -> Result<Vec<R
 }
 
 /// Notes the offset of each version's shard, without reading it.
-fn find_inline(file: &mut BufReader<File>, offsets: &mut BTreeMap<String, u64>) -> Result<()> {
+fn find_inline(file: &mut BufReader<DiskFile>, offsets: &mut BTreeMap<String, u64>) -> Result<()> {
     let mut format = [0];
     file.read_exact(&mut format)?;
     ensure!(format == [1]);
@@ -125,7 +124,7 @@ pub fn value(bytes: &mut &[u8]) -> Result<Value> {
     Ok(rmpv::decode::read_value_with_max_depth(bytes, DEPTH_MAX)?)
 }
 
-fn record(version: &Value, folder: &Path, place: impl Fn(&str, &str) -> Place) -> Result<Record> {
+fn record(version: &Value, folder: &DiskPath, place: impl Fn(&str, &str) -> Place) -> Result<Record> {
     let (of, is_object) = match version["Type"].as_u64() {
         Some(1) => (&version["V2Obj"], true),
         Some(2) => (&version["DelObj"], false),

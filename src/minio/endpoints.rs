@@ -67,6 +67,10 @@ impl Extension for Endpoints {
         headers.get(AUTHORIZATION).is_some_and(|value| value.as_bytes().starts_with(signed_by_root.as_bytes()))
     }
 
+    fn answers_during_import(&self, path: &str) -> bool {
+        path == hosts::PATH && self.setup.hosts.is_some()
+    }
+
     fn warnings(&self) -> Vec<String> {
         self.setup.warnings()
     }
@@ -114,7 +118,10 @@ impl Extension for Endpoints {
             if let Some(list) = self.setup.hosts.as_ref().filter(|_| !is_of_minio(&path)) {
                 let (head, _) = request.into_parts();
                 return match path == hosts::PATH {
-                    true => named("hosts", list.answer(&head.headers, &self.setup.root, inside).await),
+                    true => named(
+                        "hosts",
+                        list.answer(&head.headers, &self.setup.root, self.setup.takeover.as_ref(), inside).await,
+                    ),
                     false => named("hosts", hosts::not_formed()),
                 };
             }

@@ -2,10 +2,12 @@
 //! Owns: who founds it, who gets a join token, when it is formed, and which start sets root's key.
 //! Invariant: a cluster is founded only by the first host, and only while every other host says that it has none.
 
-mod channel;
+pub mod channel;
+mod link;
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -14,7 +16,6 @@ use futures::future::join_all;
 use http::{HeaderMap, StatusCode};
 use onggi_admin::router::System;
 use onggi_base::config::setting::HostPort;
-use onggi_base::outside::JsonClient;
 use onggi_base::private_file;
 use onggi_cluster::membership::JoinToken;
 use onggi_gateway::extension::{Inside, Invitation};
@@ -25,6 +26,8 @@ use tokio::time::sleep;
 
 use crate::admin::existing;
 use crate::hosts::channel::{Answer, Channel, Question};
+pub use crate::hosts::link::Link;
+use crate::takeover::Takeover;
 
 pub const PATH: &str = "/minio/onggi/v1/hosts";
 
@@ -38,6 +41,8 @@ const ANSWERED_MAX: usize = 4096;
 const TOKEN_FILE: &str = "minio-join-token";
 /// The cluster has once been as safe as the list promises.
 const FORMED_FILE: &str = "minio-formed";
+/// When this host looked for its cluster, some host had data of MinIO's to take over.
+const TAKEOVER_FILE: &str = "minio-takeover-due";
 /// The fingerprint of the root credentials with which this host was last started.
 const ROOT_FILE: &str = "minio-root";
 
@@ -50,14 +55,11 @@ pub struct List {
 }
 
 pub struct Hosts {
-    list: List,
+    pub link: Arc<Link>,
     hosts_may_fail: u64,
     data_dirs: Vec<PathBuf>,
-    authority: Option<PathBuf>,
-    channel: Channel,
     /// This host has no cluster, and has neither begun to found one nor to join one.
     is_new: AtomicBool,
-    is_formed: AtomicBool,
     /// The questions that got a token, so that a recorded question cannot fill the list of tokens.
     answered: Mutex<VecDeque<String>>,
 }
@@ -71,53 +73,58 @@ impl Hosts {
         authority: Option<PathBuf>,
         root: &KeyPair,
     ) -> Result<Self> {
-        let is_formed = AtomicBool::new(data_dirs.iter().any(|data_dir| data_dir.join(FORMED_FILE).exists()));
-        let (channel, is_new, answered) = (Channel::new(root)?, AtomicBool::new(false), Mutex::default());
-        Ok(Self { list, hosts_may_fail, data_dirs, authority, channel, is_new, is_formed, answered })
+        let is_formed = data_dirs.iter().any(|data_dir| data_dir.join(FORMED_FILE).exists());
+        let is_due = data_dirs.iter().any(|data_dir| data_dir.join(TAKEOVER_FILE).exists());
+        let link = Arc::new(Link::new(list, Channel::new(root)?, authority, is_due, is_formed));
+        let (is_new, answered) = (AtomicBool::new(false), Mutex::default());
+        Ok(Self { link, hosts_may_fail, data_dirs, is_new, answered })
     }
 
     fn own(&self) -> &str {
-        &self.list.origins[self.list.own]
+        &self.link.list.origins[self.link.list.own]
     }
 
     /// Waits until a member invites this host, or until this host may found the cluster.
     pub async fn find_cluster(&self, data_dir: &Path) -> Result<Option<Invitation>> {
-        let (client, file) = (JsonClient::new(self.authority.as_deref())?, data_dir.join(TOKEN_FILE));
+        let (client, file) = (self.link.client()?, data_dir.join(TOKEN_FILE));
         let earlier = private_file::read(&file).with_context(|| format!("read {}", file.display()))?;
         let earlier_id = earlier.as_deref().and_then(|text| Some(JoinToken::parse(text).ok()?.token.to_string()));
-        let others: Vec<&String> = self.list.origins.iter().filter(|origin| *origin != self.own()).collect();
+        let others: Vec<&String> = self.link.list.origins.iter().filter(|origin| *origin != self.own()).collect();
         let (mut logged, mut were_all_new) = (Instant::now(), false);
         self.is_new.store(true, Ordering::SeqCst);
         loop {
-            let asked = others.iter().map(|other| self.channel.ask(&client, other, Question::State));
+            let asked = others.iter().map(|other| self.link.channel.ask(&client, other, Question::State));
             let answers = join_all(asked.collect::<Vec<_>>()).await;
             let mut obstacles = Vec::new();
             for (other, answer) in others.iter().zip(answers) {
                 let answer = match answer {
                     Ok(Answer::Member) => {
-                        self.channel.ask(&client, other, Question::Invite { earlier: earlier_id.clone() }).await
+                        self.link.channel.ask(&client, other, Question::Invite { earlier: earlier_id.clone() }).await
                     }
                     answer => answer,
                 };
                 match answer {
-                    Ok(Answer::Invited { peer, token, is_formed }) => {
+                    Ok(Answer::Invited { peer, token, is_formed, has_takeover }) => {
+                        self.note_takeover(data_dir, has_takeover)?;
                         self.is_new.store(false, Ordering::SeqCst);
-                        self.is_formed.store(is_formed, Ordering::SeqCst);
+                        self.link.is_formed.store(is_formed, Ordering::SeqCst);
                         let token = token.or(earlier).context("a member sent no join token")?;
                         let kept =
                             std::fs::create_dir_all(data_dir).and_then(|()| private_file::replace(&file, &token));
                         kept.with_context(|| format!("write {}", file.display()))?;
                         return Ok(Some(Invitation { member: HostPort(peer), token: Secret::new(token) }));
                     }
-                    Ok(Answer::New { first }) if first == self.list.origins[0] => {}
+                    Ok(Answer::New { first, has_takeover }) if first == self.link.list.origins[0] => {
+                        self.note_takeover(data_dir, has_takeover)?;
+                    }
                     Ok(_) => obstacles.push(format!("{other} has another list of hosts")),
                     Err(why) => obstacles.push(why),
                 }
             }
             // The answers of one round are not simultaneous: a host may have joined one that was emptied since.
-            if self.list.own == 0 && obstacles.is_empty() && were_all_new {
+            if self.link.list.own == 0 && obstacles.is_empty() && were_all_new {
                 self.is_new.store(false, Ordering::SeqCst);
-                self.is_formed.store(false, Ordering::SeqCst);
+                self.link.is_formed.store(false, Ordering::SeqCst);
                 tracing::info!("no host of the list has a cluster: this one creates it");
                 return Ok(None);
             }
@@ -130,24 +137,55 @@ impl Hosts {
         }
     }
 
+    /// A host with empty directories must not serve before the takeover either, also after a restart.
+    fn note_takeover(&self, data_dir: &Path, has_takeover: bool) -> Result<()> {
+        if has_takeover && !self.link.is_due() {
+            let file = data_dir.join(TAKEOVER_FILE);
+            let kept = std::fs::create_dir_all(data_dir).and_then(|()| private_file::replace(&file, ""));
+            kept.with_context(|| format!("write {}", file.display()))?;
+            self.link.set_due(true);
+        }
+        Ok(())
+    }
+
     /// Returns `None` unless this host is looking for its cluster.
     pub fn answer_if_new(&self, headers: &HeaderMap) -> Option<Reply> {
-        self.is_new.load(Ordering::SeqCst).then(|| match self.channel.open(self.own(), headers) {
-            Some((id, _)) => self.channel.reply(&id, &Answer::New { first: self.list.origins[0].clone() }),
+        self.is_new.load(Ordering::SeqCst).then(|| match self.link.channel.open(self.own(), headers) {
+            Some((id, _)) => self.link.channel.reply(
+                &id,
+                &Answer::New { first: self.link.list.origins[0].clone(), has_takeover: self.link.is_due() },
+            ),
             None => reply::empty(StatusCode::FORBIDDEN),
         })
     }
 
-    pub async fn answer(&self, headers: &HeaderMap, root: &KeyPair, inside: Inside<'_>) -> Reply {
-        let Some((id, question)) = self.channel.open(self.own(), headers) else {
+    pub async fn answer(
+        &self,
+        headers: &HeaderMap,
+        root: &KeyPair,
+        takeover: Option<&Takeover>,
+        inside: Inside<'_>,
+    ) -> Reply {
+        let Some((id, question)) = self.link.channel.open(self.own(), headers) else {
             return reply::empty(StatusCode::FORBIDDEN);
         };
         let answer = match question {
             Question::State => Ok(Some(Answer::Member)),
+            Question::Takeover => {
+                let standing = takeover.and_then(Takeover::standing);
+                Ok(standing.map(|standing| Answer::Takeover(Box::new(standing))))
+            }
+            Question::File { path, wish } => {
+                let Some(takeover) = takeover else { return reply::empty(StatusCode::FORBIDDEN) };
+                let Some(offered) = takeover.offer(path, wish).await else {
+                    return reply::empty(StatusCode::SERVICE_UNAVAILABLE);
+                };
+                Ok(Some(Answer::File(offered)))
+            }
             Question::Invite { earlier } => self.invite(&id, earlier, root, inside).await,
         };
         match answer {
-            Ok(Some(answer)) => self.channel.reply(&id, &answer),
+            Ok(Some(answer)) => self.link.channel.reply(&id, &answer),
             Ok(None) => reply::empty(StatusCode::FORBIDDEN),
             Err(error) => {
                 tracing::warn!(%error, "cannot invite a host of the list");
@@ -174,7 +212,7 @@ impl Hosts {
         let was_admitted =
             tokens.iter().any(|known| known.used_by.is_some() && Some(known.token.to_string()) == earlier);
         let token = if was_admitted { None } else { Some(cluster.invite(TOKEN_LIFETIME, None).await?.token.to_text()) };
-        Ok(Some(Answer::Invited { peer, token, is_formed: self.is_formed() }))
+        Ok(Some(Answer::Invited { peer, token, is_formed: self.is_formed(), has_takeover: self.link.is_due() }))
     }
 
     async fn is_first_time(&self, id: &str) -> bool {
@@ -188,7 +226,7 @@ impl Hosts {
     }
 
     pub fn is_formed(&self) -> bool {
-        self.is_formed.load(Ordering::SeqCst)
+        self.link.is_formed.load(Ordering::SeqCst)
     }
 
     /// Returns when the cluster is formed.
@@ -199,13 +237,13 @@ impl Hosts {
         if let Err(error) = self.keep(FORMED_FILE, "") {
             tracing::warn!(error = format!("{error:#}"), "the next start may wait for all hosts again");
         }
-        self.is_formed.store(true, Ordering::SeqCst);
+        self.link.is_formed.store(true, Ordering::SeqCst);
     }
 
     /// A host that restarts with the credentials that it had must not undo a change that another host has made.
     pub fn has_same_root(&self) -> bool {
         let is_same = |data_dir: &PathBuf| {
-            std::fs::read_to_string(data_dir.join(ROOT_FILE)).is_ok_and(|kept| kept == self.channel.fingerprint)
+            std::fs::read_to_string(data_dir.join(ROOT_FILE)).is_ok_and(|kept| kept == self.link.channel.fingerprint)
         };
         self.data_dirs.iter().any(is_same)
     }
@@ -216,7 +254,7 @@ impl Hosts {
             // A used token admits no other disk.
             let _ = private_file::remove(&data_dir.join(TOKEN_FILE));
         }
-        self.keep(ROOT_FILE, &self.channel.fingerprint)
+        self.keep(ROOT_FILE, &self.link.channel.fingerprint)
     }
 
     /// Writes a file to each disk. One is enough, because the others may have failed.

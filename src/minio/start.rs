@@ -174,11 +174,14 @@ impl Start {
         outside::web_origin(&mut environment, &mut settings, &mut ignored);
         outside::audit(&mut environment, &mut settings, &mut ignored)?;
         let master_key = environment.master_key(&mut setup)?;
-        setup.takeover = Takeover::find(&directories, setup.hosts.is_some(), environment.secrets()?)?;
+        setup.takeover = match &setup.hosts {
+            Some(hosts) => Some(Takeover::of_host(&directories, hosts.link.clone(), environment.secrets()?)?),
+            None => Takeover::find(&directories, environment.secrets()?)?,
+        };
         if let Some(takeover) = &mut setup.takeover {
             takeover.inherited.clone_from(inherited);
         }
-        setup.buckets.extend(match &setup.takeover {
+        setup.buckets.extend(match setup.takeover.as_ref().filter(|takeover| !takeover.is_idle()) {
             Some(takeover) => takeover.without_minios(folders(&directories[0], &mut Vec::new())),
             None => folders(&directories[0], &mut ignored),
         });

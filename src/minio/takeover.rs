@@ -2,8 +2,10 @@
 //! Owns: whether a start imports, its progress and report, and the warnings that last.
 //! Invariant: data is imported only into a store that no client has used, so nothing that was deleted comes back.
 
+pub mod among;
 mod capacity;
 pub mod config;
+pub mod offer;
 mod record;
 pub mod removal;
 
@@ -26,8 +28,10 @@ use onggi_minio_data::{Data, Secrets, Size};
 use onggi_services::KeyPair;
 use parking_lot::Mutex;
 
+use crate::hosts::Link;
 use crate::setup::NewBucket;
 use crate::start::OWN_FOLDER;
+use crate::takeover::among::Among;
 use crate::takeover::record::{Done, Record, Trace};
 
 /// The folder of MinIO's own files, and its name while they are being removed.
@@ -45,9 +49,6 @@ const RAN_MEANWHILE: &str = "MinIO has run on its directories since the takeover
     .onggi from each directory, and start again; no client has written to these folders";
 const RAN_AFTERWARDS: &str = "MinIO has run on its directories after the takeover, and its changes are not served: copy \
     them with `onggi admin import --from-directory`, which also brings back what was deleted here (docs/from-minio.md)";
-const AMONG_HOSTS: &str = "a list of hosts cannot take it over, because an object's shards are on several hosts. Give \
-    Onggi's hosts empty directories. Then copy the data with `onggi admin import URL` from MinIO, started on another \
-    port, or mount all its disks on one machine for `onggi admin import --from-directory` (docs/from-minio.md)";
 const INTO_USED_STORE: &str = "the store in .onggi has buckets, and did not take MinIO's data over. To take it over, move \
     the folder .onggi out of each directory. To keep the store, move all other folders out, and copy them in with `onggi \
     admin import --from-directory`";
@@ -62,8 +63,9 @@ pub struct Takeover {
     /// The variables that this start has made from MinIO's settings.
     pub inherited: Vec<String>,
     directories: Vec<PathBuf>,
-    /// `None` if an earlier start has completed it.
+    /// `None` if an earlier start has completed it, and in a list of hosts.
     data: Option<Data>,
+    among: Option<Among>,
     /// As it was at this start.
     trace: Trace,
     state: Arc<Mutex<State>>,
@@ -81,6 +83,8 @@ struct Run {
     state: Arc<Mutex<State>>,
     /// What earlier attempts have done.
     before: Done,
+    /// In a list of hosts, with its outages before this attempt.
+    link: Option<(Arc<Link>, u64)>,
     report: Mutex<Report>,
 }
 
@@ -104,7 +108,7 @@ fn has_uploads(directory: &Path) -> bool {
 
 impl Takeover {
     /// Returns `None` if MinIO never had these directories. Changes nothing.
-    pub fn find(directories: &[PathBuf], is_among_hosts: bool, secrets: Secrets) -> Result<Option<Self>> {
+    pub fn find(directories: &[PathBuf], secrets: Secrets) -> Result<Option<Self>> {
         let (record, trace) = (Record::read(directories), Trace::of(directories));
         let is_complete = record.as_ref().is_some_and(|record| record.is_complete);
         let data = match directories.iter().find(|directory| has_files(directory)) {
@@ -119,7 +123,6 @@ impl Takeover {
             }
             Some(directory) => {
                 let holds = format!("{} holds MinIO's data", directory.display());
-                ensure!(!is_among_hosts, "{holds}, and {AMONG_HOSTS}");
                 ensure!(record.as_ref().is_none_or(|record| !trace.is_after(&record.trace)), RAN_MEANWHILE);
                 let data =
                     Data::open(directories, secrets).with_context(|| format!("{holds}, which cannot be read"))?;
@@ -130,7 +133,7 @@ impl Takeover {
         };
         let done = record.as_ref().map(|record| record.done).unwrap_or_default();
         let state = Arc::new(Mutex::new(State { record, done }));
-        Ok(Some(Self { inherited: Vec::new(), directories: directories.to_vec(), data, trace, state }))
+        Ok(Some(Self { inherited: Vec::new(), directories: directories.to_vec(), data, among: None, trace, state }))
     }
 
     /// Returns those folders of the first directory that were made for Onggi, and not by MinIO.
@@ -146,6 +149,9 @@ impl Takeover {
 
     /// Returns `None` once it is complete.
     pub fn progress(&self) -> Option<String> {
+        if self.is_idle() {
+            return None;
+        }
         self.state.lock().progress()
     }
 
@@ -182,17 +188,29 @@ impl Takeover {
     }
 
     pub async fn run(&self, node: &Private<'_>, root: &KeyPair) -> Result<()> {
-        let Some(data) = &self.data else { return Ok(()) };
+        let found = match &self.among {
+            Some(among) => self.lead_or_follow(among).await?,
+            None => self.data.clone().map(|data| (data, self.trace.clone())),
+        };
+        let Some((data, trace)) = found else { return Ok(()) };
         let region = if node.region.is_empty() { "us-east-1" } else { node.region };
         let store = Store::new(&format!("http://{}", node.s3), region, root.clone(), None)?;
         let admin = AdminClient::on_loopback(node.admin, root.clone())?;
         let is_new = self.state.lock().record.is_none();
         if is_new {
-            self.begin(node, &store).await?;
+            self.begin(node, &store, &data, trace).await?;
         }
         let mut attempts = 1;
         let Done { versions, bytes, failed } = loop {
-            match self.attempt(data, &admin, &store).await {
+            let outages = self.outages();
+            let outcome = self.attempt(&data, &admin, &store).await;
+            if let (Err(_), Some(among)) = (&outcome, &self.among) {
+                among.gather().await?;
+            }
+            match outcome {
+                Err(error) if self.outages() > outages => {
+                    tracing::warn!(error = format!("{error:#}"), "a host was away, and the takeover tries again");
+                }
                 Err(error) if is_passing(&error) && attempts < ATTEMPTS_MAX => {
                     tracing::warn!(error = format!("{error:#}"), "the takeover tries again");
                     attempts += 1;
@@ -207,6 +225,9 @@ impl Takeover {
                 Ok(done) => break done,
             }
         };
+        if let Some(among) = &self.among {
+            among.link.set_due(false);
+        }
         tracing::info!(
             versions,
             bytes,
@@ -217,17 +238,27 @@ impl Takeover {
         Ok(())
     }
 
+    fn outages(&self) -> u64 {
+        self.among.as_ref().map_or(0, |among| among.link.outages())
+    }
+
     /// Imports the buckets that have not ended, and the users.
     async fn attempt(&self, data: &Data, admin: &AdminClient, store: &Store) -> Result<Done> {
         let before = self.state.lock().record.as_ref().map(|record| record.done).unwrap_or_default();
         let report = Mutex::new(Report::open(&self.report_file())?);
-        let run = Arc::new(Run { directories: self.directories.clone(), state: self.state.clone(), before, report });
+        let link = self.among.as_ref().map(|among| (among.link.clone(), among.link.outages()));
+        let (directories, state) = (self.directories.clone(), self.state.clone());
+        let run = Arc::new(Run { directories, state, before, link, report });
         tracing::info!("the node is not ready: {}", self.progress().unwrap_or_default());
         if self.directories.iter().any(|directory| has_uploads(directory)) {
             run.told("unfinished multipart uploads are left out", false);
         }
         let counts = onggi_import::from_directories(admin, store, data.clone(), run.clone()).await?;
         ensure!(!Trace::of(&self.directories).is_after(&self.trace), RAN_MEANWHILE);
+        if let Some(among) = &self.among {
+            let has_minio_run = among.gather().await?;
+            ensure!(!has_minio_run, RAN_MEANWHILE);
+        }
         run.save(&counts, |record| {
             record.is_complete = true;
             record.disks = record::own_folders(&self.directories).count();
@@ -238,15 +269,16 @@ impl Takeover {
     }
 
     /// Writes the first record, which is on the disks before any object.
-    async fn begin(&self, node: &Private<'_>, store: &Store) -> Result<()> {
+    async fn begin(&self, node: &Private<'_>, store: &Store, data: &Data, trace: Trace) -> Result<()> {
         let listed = store.document(Call::new(Method::GET, "/")).await.context("list the buckets")?;
         ensure!(listed.children("Buckets").all(|buckets| buckets.child("Bucket").is_none()), INTO_USED_STORE);
         tracing::info!("found MinIO's data, and counts it before the takeover");
-        let (began_ns, size) = (record::now_ns(), survey(self.directories.clone()).await?);
-        capacity::check(node, &size).await?;
+        let (began_ns, size) = (record::now_ns(), survey(data.clone()).await?);
+        let hosts = self.among.as_ref().map_or(1, |among| among.link.others().len() + 1);
+        capacity::check(node, &size, hosts).await?;
         let record = Record {
             began_ns,
-            trace: self.trace.clone(),
+            trace,
             versions: size.versions,
             bytes: size.bytes,
             report: self.report_file(),
@@ -263,11 +295,11 @@ impl Takeover {
 }
 
 /// Runs on a thread of its own, because the process would wait for a blocking task before it ends.
-async fn survey(directories: Vec<PathBuf>) -> Result<Size> {
+async fn survey(data: Data) -> Result<Size> {
     let (sender, receiver) = tokio::sync::oneshot::channel();
     let thread = std::thread::Builder::new().name("minio survey".to_owned());
-    thread.spawn(move || drop(sender.send(onggi_minio_data::survey(&directories))))?;
-    receiver.await??.context("MinIO's files are gone")
+    thread.spawn(move || sender.send(data.size()).is_ok())?;
+    Ok(receiver.await?)
 }
 
 impl State {
@@ -301,7 +333,14 @@ impl Run {
     fn save(&self, counts: &Counts, change: impl FnOnce(&mut Record)) -> Result<()> {
         self.report.lock().sync().context("write the report of the takeover")?;
         let mut record = self.state.lock().record.clone().context("the takeover has not begun")?;
-        record.done = self.before.with(counts);
+        let done = self.before.with(counts);
+        // A transfer that has waited for a host may have timed out.
+        let was_away = self.link.as_ref().is_some_and(|(link, outages)| link.outages() > *outages);
+        if was_away && done.failed > record.done.failed {
+            self.told("a host was away, so the last failures are tried again", false);
+            anyhow::bail!("something failed while a host was away");
+        }
+        record.done = done;
         change(&mut record);
         record.write(&self.directories)?;
         self.state.lock().record = Some(record);

@@ -65,7 +65,11 @@ impl Api for S3Port {
         }
         // Nobody can read a private connection, so it satisfies a policy that demands TLS.
         let connection = ConnectionInfo { tls: connection.tls || self.is_private, ..connection };
-        let may_serve = (self.is_private && is_of_import(&self.system, &request)) || self.system.start_is_over().await;
+        let is_of_hosts = self.system.is_importing()
+            && self.system.extension().is_some_and(|extension| extension.answers_during_import(request.uri().path()));
+        let may_serve = is_of_hosts
+            || (self.is_private && is_of_import(&self.system, &request))
+            || self.system.start_is_over().await;
         if !may_serve && self.system.is_importing() {
             let message = format!("The node is starting: {}", self.system.waits_for().unwrap_or_default());
             let error = S3Error::with_message(ErrorCode::ServiceUnavailable, message);

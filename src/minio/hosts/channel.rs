@@ -3,6 +3,7 @@
 //! Invariant: a question opens only at the host that it was meant for, and an answer only for its question.
 
 use std::num::NonZeroU32;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -19,15 +20,23 @@ use tokio::time::timeout;
 
 use crate::admin::json_reply;
 use crate::hosts::PATH;
+use crate::takeover::among::Standing;
+use crate::takeover::offer::{Offered, Wish};
 
 /// Has the question, so that a host can answer before it reads bodies.
 const HEADER: &str = "x-onggi-question";
 const ROUNDS: NonZeroU32 = NonZeroU32::MIN.saturating_add(599_999);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub enum Question {
     State,
+    Takeover,
+    /// About a file or folder of MinIO's.
+    File {
+        path: PathBuf,
+        wish: Wish,
+    },
     /// `earlier` is the id of the token of an interrupted join.
     Invite {
         earlier: Option<String>,
@@ -39,13 +48,19 @@ pub enum Answer {
     /// Has no cluster, and expects the host `first` to found one.
     New {
         first: String,
+        #[serde(default)]
+        has_takeover: bool,
     },
     Member,
+    Takeover(Box<Standing>),
+    File(Offered),
     /// Has no token if the earlier one has admitted the host.
     Invited {
         peer: String,
         token: Option<String>,
         is_formed: bool,
+        #[serde(default)]
+        has_takeover: bool,
     },
 }
 

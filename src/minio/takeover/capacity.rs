@@ -18,8 +18,9 @@ const SETTLE_TIME_ALONE_MAX: Duration = Duration::from_secs(3);
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(30);
 const SETTLE_POLL: Duration = Duration::from_millis(250);
 
-pub async fn check(node: &Private<'_>, size: &Size) -> Result<()> {
-    let (begun, disks) = (Instant::now(), node.system.status().drives.len() as u64);
+/// The cluster's figures include the disks of all `hosts`.
+pub async fn check(node: &Private<'_>, size: &Size, hosts: usize) -> Result<()> {
+    let (begun, disks) = (Instant::now(), (node.system.status().drives.len() * hosts) as u64);
     let time_max = if disks > 1 { SETTLE_TIME_MAX } else { SETTLE_TIME_ALONE_MAX };
     loop {
         let (safety, is_late) = ((node.safety)(), begun.elapsed() >= time_max);

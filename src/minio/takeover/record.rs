@@ -69,7 +69,12 @@ impl Record {
     /// Returns the one that has come furthest, because a disk may have been away.
     pub fn read(directories: &[PathBuf]) -> Option<Self> {
         let read = |folder: PathBuf| serde_json::from_slice::<Self>(&fs::read(folder.join(FILE)).ok()?).ok();
-        own_folders(directories).filter_map(read).max_by_key(|record| (record.is_complete, record.last_bucket.clone()))
+        own_folders(directories).filter_map(read).max_by_key(Self::rank)
+    }
+
+    /// Grows as the takeover goes on.
+    pub fn rank(&self) -> (bool, String) {
+        (self.is_complete, self.last_bucket.clone())
     }
 
     /// Writes to each disk. One is enough, because the others may have failed.
@@ -106,6 +111,16 @@ impl Trace {
             deployments: systems().filter_map(deployment).collect(),
             ran_ns: systems().filter_map(ran).max().map_or(0, nanoseconds),
         }
+    }
+
+    pub fn with_deployments_of(mut self, other: &Self) -> Self {
+        self.deployments.extend(other.deployments.iter().cloned());
+        self
+    }
+
+    /// Keeps the time, because each host has its own clock.
+    pub fn of_deployments_in(&self, other: &Self) -> Self {
+        Self { deployments: other.deployments.clone(), ran_ns: self.ran_ns }
     }
 
     /// Returns whether MinIO has run since, or these are disks of another MinIO.

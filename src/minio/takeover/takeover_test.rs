@@ -39,8 +39,8 @@ impl Disk {
         Record { trace: Trace::of(&all), ..record }.write(&all).unwrap();
     }
 
-    fn find(&self, is_among_hosts: bool) -> Result<Takeover, String> {
-        let found = Takeover::find(&[self.path("")], is_among_hosts, Secrets::default());
+    fn find(&self) -> Result<Takeover, String> {
+        let found = Takeover::find(&[self.path("")], Secrets::default());
         found.map(Option::unwrap).map_err(|error| format!("{error:#}"))
     }
 
@@ -67,22 +67,14 @@ fn names_in(folder: &Path) -> Vec<String> {
 }
 
 #[test]
-fn a_list_of_hosts_is_told_how_to_import() {
-    let disk = Disk::new(ERASURE, &[]);
-    assert!(disk.find(true).err().unwrap().contains("onggi admin import URL"));
-    disk.keep(complete());
-    assert_eq!(disk.find(true).unwrap().progress(), None);
-}
-
-#[test]
 fn half_a_takeover_is_neither_served_nor_mixed_with_a_later_run() {
     let disk = Disk::new(ERASURE, &[]);
     disk.keep(Record::default());
-    assert!(disk.find(false).unwrap().progress().is_some());
+    assert!(disk.find().unwrap().progress().is_some());
     disk.run_minio();
-    assert!(disk.find(false).err().unwrap().contains("since the takeover began"));
+    assert!(disk.find().err().unwrap().contains("since the takeover began"));
     fs::remove_dir_all(disk.path(SYSTEM)).unwrap();
-    assert!(disk.find(false).err().unwrap().contains("only a part"));
+    assert!(disk.find().err().unwrap().contains("only a part"));
 }
 
 #[test]
@@ -91,7 +83,7 @@ fn only_folders_that_minio_did_not_make_become_buckets() {
     ["empty", "new"].iter().for_each(|name| fs::create_dir(disk.path(name)).unwrap());
     let buckets = || -> Vec<String> {
         let folders = ["jars", "empty", "new"].map(|name| NewBucket::parse(name).unwrap());
-        disk.find(false).unwrap().without_minios(folders.into()).iter().map(NewBucket::name).collect()
+        disk.find().unwrap().without_minios(folders.into()).iter().map(NewBucket::name).collect()
     };
     assert!(buckets().is_empty());
     disk.keep(complete());
@@ -108,7 +100,7 @@ fn nothing_is_removed_that_was_not_taken_over_unless_forced() {
     disk.keep(complete());
     disk.run_minio();
     assert!(disk.remove(false).contains("MinIO has run"));
-    let takeover = disk.find(false).unwrap();
+    let takeover = disk.find().unwrap();
     assert_eq!((takeover.warnings().len(), names_in(disk.0.path()).len()), (1, 3));
     assert_eq!(disk.remove(true), "removed 2 B of MinIO's files");
     assert_eq!(names_in(disk.0.path()), [".onggi"]);
@@ -155,14 +147,14 @@ fn nothing_is_removed_while_it_may_be_the_only_copy() {
 #[test]
 fn a_wrong_password_stops_the_start_before_the_takeover() {
     let disk = Disk::new(PLAIN, &[".minio.sys/config/config.json"]);
-    assert!(disk.find(false).err().unwrap().contains("MINIO_ROOT_PASSWORD do not open it"));
+    assert!(disk.find().err().unwrap().contains("MINIO_ROOT_PASSWORD do not open it"));
 }
 
 #[test]
 fn a_minio_that_runs_beside_the_node_is_warned_of() {
     let disk = Disk::new(ERASURE, &[]);
     disk.keep(complete());
-    let takeover = disk.find(false).unwrap();
+    let takeover = disk.find().unwrap();
     assert!(takeover.warnings().is_empty());
     disk.run_minio();
     assert!(takeover.warnings()[0].contains("MinIO has run"));

@@ -1,0 +1,73 @@
+//! What the takeover of MinIO's data shares with the list of hosts: the channel, and whether a takeover is due.
+
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Instant;
+
+use anyhow::Result;
+use onggi_base::outside::JsonClient;
+
+use crate::hosts::channel::{Answer, Channel, Question};
+use crate::hosts::{LOG_INTERVAL, List, PAUSE};
+
+pub struct Link {
+    pub(super) list: List,
+    pub channel: Channel,
+    /// Trusted for HTTPS.
+    authority: Option<PathBuf>,
+    /// Some host has MinIO's data, and this host does not know that its takeover is complete.
+    is_due: AtomicBool,
+    pub is_formed: AtomicBool,
+    outages: AtomicU64,
+}
+
+impl Link {
+    pub(super) fn new(list: List, channel: Channel, authority: Option<PathBuf>, is_due: bool, is_formed: bool) -> Self {
+        let is_formed = AtomicBool::new(is_formed);
+        Self { list, channel, authority, is_due: AtomicBool::new(is_due), is_formed, outages: AtomicU64::new(0) }
+    }
+
+    pub fn client(&self) -> Result<JsonClient> {
+        JsonClient::new(self.authority.as_deref())
+    }
+
+    pub fn is_first(&self) -> bool {
+        self.list.own == 0
+    }
+
+    pub fn others(&self) -> Vec<String> {
+        let own = &self.list.origins[self.list.own];
+        self.list.origins.iter().filter(|origin| *origin != own).cloned().collect()
+    }
+
+    pub fn is_due(&self) -> bool {
+        self.is_due.load(Ordering::SeqCst)
+    }
+
+    pub fn set_due(&self, is_due: bool) {
+        self.is_due.store(is_due, Ordering::SeqCst);
+    }
+
+    /// Returns how often `insist` has got no answer.
+    pub fn outages(&self) -> u64 {
+        self.outages.load(Ordering::SeqCst)
+    }
+
+    /// Asks until the host answers as a member, however long that takes.
+    pub async fn insist(&self, client: &JsonClient, origin: &str, question: Question) -> Answer {
+        let mut logged: Option<Instant> = None;
+        loop {
+            let why = match self.channel.ask(client, origin, question.clone()).await {
+                Ok(Answer::New { .. }) => format!("{origin} has not joined"),
+                Ok(answer) => return answer,
+                Err(why) => why,
+            };
+            self.outages.fetch_add(1, Ordering::SeqCst);
+            if logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
+                logged = Some(Instant::now());
+                tracing::warn!(why, "the takeover waits for a host");
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+}

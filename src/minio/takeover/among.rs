@@ -1,0 +1,213 @@
+//! The takeover by a list of hosts: the first host imports, and the others copy its record.
+//! Invariant: the import begins, goes on after an error, and completes only when every host has answered.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use futures::future::join_all;
+use onggi_base::outside::JsonClient;
+use onggi_minio_data::{Data, DiskPath, Remote, Secrets};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
+
+use crate::hosts::Link;
+use crate::hosts::channel::{Answer, Question};
+use crate::takeover::config::Config;
+use crate::takeover::offer::{self, Offered, Other, Wish};
+use crate::takeover::record::{self, Done, Record, Trace};
+use crate::takeover::{INTO_USED_STORE, LOG_INTERVAL, RAN_MEANWHILE, State, Takeover, WRONG_SECRETS, has_files};
+
+const POLL: Duration = Duration::from_millis(500);
+/// Of the threads that read for the first host, so that a disk that hangs cannot take all.
+const READERS_MAX: usize = 64;
+/// Beginnings of the variables whose stored settings protect something.
+const PROTECTING: [&str; 3] = ["MINIO_API_", "MINIO_POLICY_", "MINIO_AUDIT_"];
+const START_AGAIN: &str = "mend this, remove the folder .onggi from each directory of each host, and start again";
+
+pub(super) struct Among {
+    pub(super) link: Arc<Link>,
+    secrets: Secrets,
+    /// This host has its place in the cluster, with its disks.
+    has_arrived: AtomicBool,
+    readers: Arc<Semaphore>,
+}
+
+/// What a host tells the others.
+#[derive(Serialize, Deserialize)]
+pub struct Standing {
+    is_due: bool,
+    has_arrived: bool,
+    directories: Vec<PathBuf>,
+    /// Without its buckets, which may be too many for an answer.
+    record: Option<Record>,
+    done: Done,
+    trace: Trace,
+    /// Since this host's start.
+    has_minio_run: bool,
+}
+
+impl Takeover {
+    /// For a host of a list, which may learn only from the others that there is data to take over. Changes nothing.
+    pub fn of_host(directories: &[PathBuf], link: Arc<Link>, secrets: Secrets) -> Result<Self> {
+        let (record, trace) = (Record::read(directories), Trace::of(directories));
+        if let Some(record) = &record {
+            ensure!(record.is_complete || !trace.is_after(&record.trace), RAN_MEANWHILE);
+            link.set_due(!record.is_complete);
+        } else if directories.iter().any(|directory| has_files(directory)) {
+            link.set_due(true);
+        }
+        let done = record.as_ref().map(|record| record.done).unwrap_or_default();
+        let (state, readers) = (Arc::new(Mutex::new(State { record, done })), Arc::new(Semaphore::new(READERS_MAX)));
+        let among = Some(Among { link, secrets, has_arrived: AtomicBool::new(false), readers });
+        Ok(Self { inherited: Vec::new(), directories: directories.to_vec(), data: None, among, trace, state })
+    }
+
+    /// Returns whether this is a host of a list that knows of no data of MinIO's.
+    pub fn is_idle(&self) -> bool {
+        self.among.as_ref().is_some_and(|among| !among.link.is_due()) && self.state.lock().record.is_none()
+    }
+
+    pub fn standing(&self) -> Option<Standing> {
+        let (among, state) = (self.among.as_ref()?, self.state.lock());
+        let (record, done) = (state.record.clone(), state.done);
+        drop(state);
+        Some(Standing {
+            is_due: among.link.is_due() || record.is_some(),
+            has_arrived: among.has_arrived.load(Ordering::SeqCst),
+            directories: self.directories.clone(),
+            record: record.map(|record| Record { buckets: Default::default(), ..record }),
+            done,
+            trace: self.trace.clone(),
+            has_minio_run: Trace::of(&self.directories).is_after(&self.trace),
+        })
+    }
+
+    /// Returns `None` if no takeover is under way, or this host is too busy.
+    pub async fn offer(&self, path: PathBuf, wish: Wish) -> Option<Offered> {
+        let among = self.among.as_ref().filter(|among| among.link.is_due())?;
+        let (permit, directories) = (among.readers.clone().try_acquire_owned().ok()?, self.directories.clone());
+        let read = move || {
+            let _held = permit;
+            offer::answer(&directories, &path, wish)
+        };
+        spawn_blocking(read).await.ok()
+    }
+
+    /// Returns the disks of all hosts if this host is to import them, and `None` when the takeover is complete.
+    pub(super) async fn lead_or_follow(&self, among: &Among) -> Result<Option<(Data, Trace)>> {
+        among.has_arrived.store(true, Ordering::SeqCst);
+        let (client, mut logged) = (among.link.client()?, Instant::now());
+        let others = loop {
+            let (others, obstacles) = among.ask_all(&client).await;
+            if self.adopt(among, &others)? {
+                return Ok(None);
+            }
+            // With an answer missing, that host may be the one that has the record.
+            ensure!(!obstacles.is_empty() || others.iter().all(|(_, other)| other.is_due), INTO_USED_STORE);
+            let may_lead = among.link.is_first() && among.link.is_formed.load(Ordering::SeqCst);
+            if may_lead && obstacles.is_empty() && others.iter().all(|(_, other)| other.has_arrived) {
+                break others;
+            }
+            if logged.elapsed() >= LOG_INTERVAL {
+                logged = Instant::now();
+                let why = obstacles.join("; ");
+                tracing::info!(why, "the node is not ready: {}", self.progress().unwrap_or_default());
+            }
+            tokio::time::sleep(POLL).await;
+        };
+        let mut disks: Vec<DiskPath> = self.directories.iter().map(DiskPath::local).collect();
+        let mut trace = self.trace.clone();
+        for (origin, standing) in others {
+            let other = Other { link: among.link.clone(), client: client.clone(), origin, runtime: Handle::current() };
+            let remote: Arc<dyn Remote> = Arc::new(other);
+            disks.extend(standing.directories.into_iter().map(|path| DiskPath::remote(remote.clone(), path)));
+            trace = trace.with_deployments_of(&standing.trace);
+        }
+        let secrets = among.secrets.clone();
+        Ok(Some((spawn_blocking(move || open(&disks, secrets)).await??, trace)))
+    }
+
+    /// Keeps the record that has come furthest, with this host's own times and disks. Returns whether it is complete.
+    fn adopt(&self, among: &Among, others: &[(String, Standing)]) -> Result<bool> {
+        let own = self.state.lock().record.clone();
+        let records = others.iter().filter_map(|(_, other)| other.record.as_ref());
+        let further = records.max_by_key(|record| record.rank());
+        if let Some(further) = further.filter(|further| own.as_ref().is_none_or(|own| further.rank() > own.rank())) {
+            let mut record = further.clone();
+            record.began_ns = own.as_ref().map_or_else(record::now_ns, |own| own.began_ns);
+            record.trace = own.map_or_else(|| self.trace.of_deployments_in(&further.trace), |own| own.trace);
+            if record.is_complete {
+                record.disks = record::own_folders(&self.directories).count();
+                record.buckets = self.directories.iter().flat_map(|directory| folders_in(directory)).collect();
+            }
+            record.write(&self.directories)?;
+            let mut state = self.state.lock();
+            state.done = record.done;
+            state.record = Some(record);
+        }
+        let mut state = self.state.lock();
+        let is_complete = state.record.as_ref().is_some_and(|record| record.is_complete);
+        among.link.set_due(!is_complete);
+        let dones = others.iter().map(|(_, other)| other.done).chain([state.done]);
+        state.done = dones.max_by_key(|done| done.versions).unwrap_or_default();
+        Ok(is_complete)
+    }
+}
+
+impl Among {
+    /// Returns the answers by host, and why the others have given none.
+    async fn ask_all(&self, client: &JsonClient) -> (Vec<(String, Standing)>, Vec<String>) {
+        let origins = self.link.others();
+        let asked = origins.iter().map(|origin| self.link.channel.ask(client, origin, Question::Takeover));
+        let answers = join_all(asked.collect::<Vec<_>>()).await;
+        let (mut others, mut obstacles) = (Vec::new(), Vec::new());
+        for (origin, answer) in origins.into_iter().zip(answers) {
+            match answer {
+                Ok(Answer::Takeover(standing)) => others.push((origin, *standing)),
+                Ok(_) => obstacles.push(format!("{origin} has not joined")),
+                Err(why) => obstacles.push(why),
+            }
+        }
+        (others, obstacles)
+    }
+
+    /// Waits until every host answers. Returns whether MinIO has run on one.
+    pub(super) async fn gather(&self) -> Result<bool> {
+        let (client, mut has_minio_run) = (self.link.client()?, false);
+        for origin in self.link.others() {
+            let answer = self.link.insist(&client, &origin, Question::Takeover).await;
+            has_minio_run |= matches!(answer, Answer::Takeover(standing) if standing.has_minio_run);
+        }
+        Ok(has_minio_run)
+    }
+}
+
+/// The settings of `mc admin config` can be read only now, when the hosts already run without them.
+fn open(disks: &[DiskPath], secrets: Secrets) -> Result<Data> {
+    let data = Data::of_disks(disks, secrets).context("the hosts hold MinIO's data, which cannot be read")?;
+    // A wrong KMS key has become the master key.
+    data.check_secrets().with_context(|| format!("{WRONG_SECRETS}; {START_AGAIN}"))?;
+    let config = match data.config() {
+        Ok(json) => Config::of(&json),
+        Err(error) => Config { variables: Vec::new(), ignored: vec![format!("{error:#}")] },
+    };
+    config.ignored.iter().for_each(|warning| tracing::warn!("{warning}"));
+    for (name, _) in config.variables.iter().filter(|(name, _)| std::env::var_os(name).is_none()) {
+        let advice = format!("a list of hosts does not inherit `mc admin config`: set {name} on each host");
+        ensure!(!PROTECTING.iter().any(|beginning| name.starts_with(beginning)), "{advice}");
+        tracing::warn!("{advice}");
+    }
+    Ok(data)
+}
+
+fn folders_in(directory: &std::path::Path) -> Vec<String> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten().filter(|entry| entry.path().is_dir());
+    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+    names.filter(|name| !name.starts_with('.') && name != "lost+found").collect()
+}

@@ -1,0 +1,88 @@
+"""A list of hosts takes over the directories that a real MinIO of four hosts has filled."""
+
+import os
+import shutil
+import subprocess
+from contextlib import ExitStack, suppress
+
+import requests
+from botocore.exceptions import ClientError
+
+from minio_hosts import PASSWORD, USER, Hosts
+from payload import MIB, payload
+from test_iam_limits import enable_versioning
+from test_import import contents
+from test_minio_takeover import remove_files
+from test_replication import wait_until
+
+BUCKETS = ["history", "large"]
+
+
+def fill_with_minio(hosts):
+    """Returns what it served."""
+    volumes = [f"{hosts.url(host)}{hosts.folder}/data{host}" for host in range(4)]
+    settings = {"MINIO_ROOT_USER": USER, "MINIO_ROOT_PASSWORD": PASSWORD, "MINIO_UPDATE": "off", "MINIO_BROWSER": "off"}
+    settings |= {"MINIO_CI_CD": "1", "HOME": str(hosts.folder), "PATH": os.environ["PATH"]}
+    s3 = hosts.s3(0)
+
+    def has_buckets():
+        for bucket in BUCKETS:
+            with suppress(ClientError):
+                s3.create_bucket(Bucket=bucket)
+        return all((hosts.folder / f"data{host}" / bucket).exists() for host in range(4) for bucket in BUCKETS)
+
+    def is_on_all_disks():
+        """The first host may not have connected to all others yet."""
+        with suppress(ClientError):
+            s3.put_object(Bucket="large", Key="small", Body=b"jar")
+        return len(list(hosts.folder.glob("data*/large/small/xl.meta"))) == 4
+
+    with ExitStack() as stack:
+        log = stack.enter_context((hosts.folder / "minio.log").open("w"))
+        for port in hosts.ports:
+            command = ["minio", "server", "--address", f"127.0.0.1:{port}", *volumes]
+            stack.callback(stack.enter_context(subprocess.Popen(command, env=settings, stdout=log, stderr=log)).kill)
+        wait_until("MinIO is ready", lambda: all(hosts.health(host) == 200 for host in range(4)))
+        wait_until("each disk has the buckets", has_buckets)
+        wait_until("each disk is written", is_on_all_disks)
+        enable_versioning(s3, "history")
+        for body in (b"first", b"second"):
+            s3.put_object(Bucket="history", Key="a/k", Body=body)
+        s3.delete_object(Bucket="history", Key="a/k")
+        for key in range(6):
+            s3.put_object(Bucket="large", Key=str(key), Body=payload(MIB + key))
+        return [contents(s3, bucket) for bucket in BUCKETS]
+
+
+def refusal(hosts, host) -> str:
+    with suppress(requests.ConnectionError):
+        answer = requests.get(f"{hosts.url(host)}/history/a/k", timeout=60)
+        assert answer.status_code == 503
+        return answer.text
+    return ""
+
+
+def release(pipes):
+    for pipe in pipes:
+        os.close(os.open(pipe, os.O_RDWR))
+
+
+def test_the_takeover_does_without_an_empty_disk_and_waits_for_a_host(hosts: Hosts):
+    served = fill_with_minio(hosts)
+    shutil.rmtree(hosts.folder / "data3")
+    # Reading a pipe holds the takeover in its second bucket. Then only the hosts 1 and 2 have these shards.
+    pipes = list(hosts.folder.glob("data0/large/*/*/part.1"))
+    for pipe in pipes:
+        pipe.unlink()
+        os.mkfifo(pipe)
+    for host in range(4):
+        hosts.start(host, listed=4)
+    hosts.wait(lambda: all(" of 10 versions" in refusal(hosts, host) for host in range(4)))
+    assert [hosts.health(host, "ready") for host in range(4)] == [503] * 4
+    hosts.kill(2)
+    hosts.wait(lambda: release(pipes) or "the takeover waits for a host" in hosts.log(0))
+    hosts.start(2, listed=4)
+    hosts.wait(lambda: release(pipes) or all(hosts.health(host) == 200 for host in range(4)))
+    assert [contents(hosts.s3(3), bucket) for bucket in BUCKETS] == served
+    removed = remove_files(hosts.folder / "data2")
+    assert (removed.returncode, os.listdir(hosts.folder / "data2")) == (0, [".onggi"]), removed.stderr
