@@ -1,4 +1,4 @@
-"""A list of hosts takes over the directories that a real MinIO of four hosts has filled."""
+"""A list of hosts takes over an erasure set that a real MinIO has filled, one disk on each host."""
 
 import os
 import shutil
@@ -6,7 +6,6 @@ import subprocess
 from contextlib import ExitStack, suppress
 
 import requests
-from botocore.exceptions import ClientError
 
 from minio_hosts import PASSWORD, USER, Hosts
 from payload import MIB, payload
@@ -19,32 +18,20 @@ BUCKETS = ["history", "large"]
 
 
 def fill_with_minio(hosts):
-    """Returns what it served."""
-    volumes = [f"{hosts.url(host)}{hosts.folder}/data{host}" for host in range(4)]
+    """Returns what it served. One process writes the set, because in a container MinIO refuses hosts on loopback."""
     settings = {"MINIO_ROOT_USER": USER, "MINIO_ROOT_PASSWORD": PASSWORD, "MINIO_UPDATE": "off", "MINIO_BROWSER": "off"}
     settings |= {"MINIO_CI_CD": "1", "HOME": str(hosts.folder), "PATH": os.environ["PATH"]}
     s3 = hosts.s3(0)
 
-    def has_buckets():
-        for bucket in BUCKETS:
-            with suppress(ClientError):
-                s3.create_bucket(Bucket=bucket)
-        return all((hosts.folder / f"data{host}" / bucket).exists() for host in range(4) for bucket in BUCKETS)
-
-    def is_on_all_disks():
-        """The first host may not have connected to all others yet."""
-        with suppress(ClientError):
-            s3.put_object(Bucket="large", Key="small", Body=b"jar")
-        return len(list(hosts.folder.glob("data*/large/small/xl.meta"))) == 4
-
+    command = ["minio", "server", "--address", f"127.0.0.1:{hosts.ports[0]}", f"{hosts.folder}/data{{0...3}}"]
     with ExitStack() as stack:
         log = stack.enter_context((hosts.folder / "minio.log").open("w"))
-        for port in hosts.ports:
-            command = ["minio", "server", "--address", f"127.0.0.1:{port}", *volumes]
-            stack.callback(stack.enter_context(subprocess.Popen(command, env=settings, stdout=log, stderr=log)).kill)
-        wait_until("MinIO is ready", lambda: all(hosts.health(host) == 200 for host in range(4)))
-        wait_until("each disk has the buckets", has_buckets)
-        wait_until("each disk is written", is_on_all_disks)
+        stack.callback(stack.enter_context(subprocess.Popen(command, env=settings, stdout=log, stderr=log)).kill)
+        wait_until("MinIO has started", lambda: "API:" in (hosts.folder / "minio.log").read_text())
+        wait_until("MinIO is ready", lambda: hosts.health(0) == 200)
+        for bucket in BUCKETS:
+            s3.create_bucket(Bucket=bucket)
+        s3.put_object(Bucket="large", Key="small", Body=b"jar")
         enable_versioning(s3, "history")
         for body in (b"first", b"second"):
             s3.put_object(Bucket="history", Key="a/k", Body=body)
