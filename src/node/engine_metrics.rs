@@ -171,7 +171,7 @@ fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
         ("scrub_errors", "Damaged chunks that the running or last scrub found", chunks.scrub.errors),
         ("drive_free_bytes", "Free space on the disk", disk.free_bytes),
         ("drive_takes_objects", "0 while the disk is too full for new objects", u64::from(disk.takes_objects)),
-        ("drive_failed", "1 after a failed sync or the loss of the disk, until a restart", failed),
+        ("drive_failed", "1 after a failed sync, a long hang or the loss of the disk", failed),
         ("drive_slow", "1 while the disk is avoided, because it hangs or is slow", u64::from(node.is_slow())),
         ("rocks_memtable_bytes", "Memory of RocksDB's memtables", rocks.memtable_bytes),
         ("rocks_block_cache_bytes", "Memory of RocksDB's block cache", rocks.block_cache_bytes),

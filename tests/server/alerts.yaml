@@ -99,7 +99,7 @@ tests:
         alertname: OnggiDriveFailed
         exp_alerts:
           - exp_labels: { severity: page, instance: n2, node: 2 }
-            exp_annotations: { summary: "the disk of node 2 takes no writes until a restart" }
+            exp_annotations: { summary: "the disk of node 2 has failed and takes no writes" }
       - eval_time: 10m
         alertname: OnggiUploadsRefused
         exp_alerts:

@@ -17,7 +17,7 @@ groups:
       - alert: OnggiDriveFailed
         expr: onggi_drive_failed == 1
         labels: { severity: page }
-        annotations: { summary: "the disk of node {{ $labels.node }} takes no writes until a restart" }
+        annotations: { summary: "the disk of node {{ $labels.node }} has failed and takes no writes" }
       - alert: OnggiDatabaseDamaged
         expr: onggi_databases_damaged > 0
         for: 1m
