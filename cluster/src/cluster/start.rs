@@ -259,6 +259,7 @@ pub(crate) fn replica_map(placement: &Placement) -> ReplicaMap {
     ReplicaMap::new(placement.map.clone(), groups, nodes)
         .tolerating(placement.failures_to_tolerate)
         .with_metadata_disks(placement.metadata_disks())
+        .with_disk_kinds(placement.disk_kinds.values().map(|record| (record.node, record.kind)))
         .with_volumes(placement.volumes.values())
         .with_new_blobs_in(|volume| placement.volumes.get(&volume).is_some_and(&takes_new_blobs))
 }
@@ -345,13 +346,8 @@ impl Starting {
         );
         let parts = Parts { node: options.node, groups, placement, metadata, peers };
         let (replicas, replica_watch) = watch::channel(Arc::new(replica_map(&parts.placement.now())));
-        let latency = LatencyMonitor::new(
-            options.node,
-            engine.disk().health().clone(),
-            slow_disks,
-            replica_watch.clone(),
-            parts.placement.clone(),
-        );
+        let latency =
+            LatencyMonitor::new(options.node, engine.disk().health().clone(), slow_disks, replica_watch.clone());
         let data = DataNode::new(DataNodeOptions {
             node: options.node,
             device: options.device,

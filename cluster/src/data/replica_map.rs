@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use crate::data::erasure;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, GroupId, NodeId, OwnerKey, VolumeId};
+use crate::metadata::membership::disk_kind::DiskKind;
 use crate::metadata::membership::groups::majority;
 use crate::metadata::membership::partition_map::PartitionMap;
 use crate::metadata::membership::{GroupRecord, RangeRecord};
@@ -202,6 +203,8 @@ pub struct ReplicaMap {
     nodes: Vec<NodeId>,
     /// The disks that the operator has set aside for groups, unless they have filled up.
     metadata_disks: Vec<NodeId>,
+    /// The disks that are known not to rotate.
+    ssds: Vec<NodeId>,
     failures_to_tolerate: usize,
 }
 
@@ -223,7 +226,17 @@ impl ReplicaMap {
         };
         let groups = groups.into_iter().filter_map(by_group).collect();
         let (volumes, new, old) = Default::default();
-        Self { partitions, groups, volumes, new, old, nodes, metadata_disks: Vec::new(), failures_to_tolerate: 1 }
+        let (metadata_disks, ssds) = Default::default();
+        Self { partitions, groups, volumes, new, old, nodes, metadata_disks, ssds, failures_to_tolerate: 1 }
+    }
+
+    pub fn with_disk_kinds(self, kinds: impl Iterator<Item = (NodeId, DiskKind)>) -> Self {
+        let solid = kinds.filter(|(_, kind)| matches!(kind, DiskKind::Ssd | DiskKind::Metadata));
+        Self { ssds: solid.map(|(node, _)| node).collect(), ..self }
+    }
+
+    pub fn is_ssd(&self, node: NodeId) -> bool {
+        self.ssds.contains(&node)
     }
 
     pub fn with_metadata_disks(self, metadata_disks: Vec<NodeId>) -> Self {

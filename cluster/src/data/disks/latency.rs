@@ -17,12 +17,10 @@ use parking_lot::Mutex;
 use tokio::task::JoinError;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
-use crate::client::placement::PlacementView;
 use crate::data::replica_map::ReplicaMapWatch;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::NodeId;
 use crate::metadata::field::{Field, Record};
-use crate::metadata::membership::disk_kind::DiskKind;
 use crate::peer::{Caller, Handlers, Method, Payload, SlowDisks, Transport, Way};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
@@ -78,7 +76,6 @@ pub struct LatencyMonitor {
     disk: Arc<Health>,
     peers: Arc<SlowDisks>,
     replicas: ReplicaMapWatch,
-    placement: PlacementView,
     write_probe: WriteProbe,
     history: Arc<Mutex<History>>,
     /// When the last probe ended, and how long it took. Locked during a probe.
@@ -86,16 +83,10 @@ pub struct LatencyMonitor {
 }
 
 impl LatencyMonitor {
-    pub(crate) fn new(
-        node: NodeId,
-        disk: Arc<Health>,
-        peers: Arc<SlowDisks>,
-        replicas: ReplicaMapWatch,
-        placement: PlacementView,
-    ) -> Self {
+    pub(crate) fn new(node: NodeId, disk: Arc<Health>, peers: Arc<SlowDisks>, replicas: ReplicaMapWatch) -> Self {
         let probed_disk = disk.clone();
         let write_probe: WriteProbe = Arc::new(move || write_probe(probed_disk.clone()));
-        Self { node, disk, peers, replicas, placement, write_probe, history: Arc::default(), probed: Arc::default() }
+        Self { node, disk, peers, replicas, write_probe, history: Arc::default(), probed: Arc::default() }
     }
 
     /// Runs until it is dropped.
@@ -156,11 +147,8 @@ impl LatencyMonitor {
     /// Returns the disks to compare with: those of its kind. Hard disks count for an SSD that has no like, but never
     /// the other way round.
     fn comparable(&self) -> Vec<NodeId> {
-        let placement = self.placement.now();
-        let is_solid = |node: NodeId| {
-            let kind = placement.disk_kinds.get(&node).map(|record| record.kind);
-            matches!(kind, Some(DiskKind::Ssd | DiskKind::Metadata))
-        };
+        let map = self.replicas.borrow().clone();
+        let is_solid = |node: NodeId| map.is_ssd(node);
         let (alike, rest): (Vec<NodeId>, Vec<NodeId>) =
             self.others().into_iter().partition(|node| is_solid(*node) == is_solid(self.node));
         if alike.is_empty() && is_solid(self.node) { rest } else { alike }

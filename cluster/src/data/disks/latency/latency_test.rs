@@ -16,11 +16,10 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::{Answer, HOLD_MAX, HOLD_MIN, History, LatencyMonitor, Question, RELAPSE_WITHIN, next_hold};
-use crate::client::placement::{Placement, PlacementPublisher};
 use crate::data::replica_map::{ReplicaMap, ReplicaSet};
 use crate::id::NodeId;
 use crate::metadata::field::Record;
-use crate::metadata::membership::disk_kind::{DiskKind, DiskKindRecord};
+use crate::metadata::membership::disk_kind::DiskKind;
 use crate::metadata::membership::partition_map::PartitionMap;
 use crate::peer::memory::{Network, NetworkOptions};
 use crate::peer::{Handlers, SlowDisks, Transport};
@@ -42,14 +41,10 @@ impl Disks {
 
     async fn of_kinds(kinds: &[DiskKind]) -> Self {
         let (count, mut probe_ms) = (kinds.len() as u64, Vec::new());
-        let record = |(node, kind): (u64, &DiskKind)| {
-            (NodeId(node), DiskKindRecord { node: NodeId(node), kind: *kind, free_bytes_needed: None })
-        };
-        let disk_kinds = (1..).zip(kinds).map(record).collect();
-        let (_, placement) = PlacementPublisher::new(Placement { disk_kinds, ..Placement::unknown() });
         let (network, mut nodes) = (Network::new(NetworkOptions::default()), Vec::new());
         let all: Vec<NodeId> = (1..=count).map(NodeId).collect();
         let map = ReplicaMap::new(PartitionMap::even(1), Vec::<ReplicaSet>::new(), all.clone());
+        let map = map.with_disk_kinds(all.iter().copied().zip(kinds.iter().copied()));
         let (_, replicas) = watch::channel(Arc::new(map));
         for node in all {
             let (fs, database) = (SimulatedDisk::new(1 << 40, Fuse::never()), MemoryDatabase::default());
@@ -59,7 +54,7 @@ impl Disks {
             let engine = StorageEngine::open_simulated(options, environment, database.clone()).await.expect("opens");
             let peers = SlowDisks::new(network.peers(node));
             let (disk, ms) = (engine.disk().health().clone(), Arc::new(AtomicU64::new(FAST_MS)));
-            let mut monitor = LatencyMonitor::new(node, disk, peers.clone(), replicas.clone(), placement.clone());
+            let mut monitor = LatencyMonitor::new(node, disk, peers.clone(), replicas.clone());
             probe_ms.push(ms.clone());
             monitor.write_probe =
                 Arc::new(move || sleep(Duration::from_millis(ms.load(Ordering::Relaxed))).map(Ok).boxed());
