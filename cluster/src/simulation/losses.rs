@@ -18,12 +18,7 @@ const ROUNDS: usize = 3;
 /// Lets the cluster grow to six nodes, and then loses some of them again and again while clients work. The last ones never
 /// return, and are replaced.
 pub async fn grow_and_lose(world: &World, scenario: Scenario, mut client: Client) {
-    while world.known().len() < MEMBERS {
-        // Each size stores something in its own way.
-        sleep(Duration::from_millis(world.roll(2000..7000))).await;
-        add_disk(world).await;
-        world.start_members();
-    }
+    grow(world).await;
     let may_fail = |safety: Safety| if scenario.is_one_host { safety.disks_may_fail } else { safety.hosts_may_fail };
     for round in 0..ROUNDS {
         // The first loss may come while old data is still being brought up.
@@ -50,7 +45,18 @@ pub async fn grow_and_lose(world: &World, scenario: Scenario, mut client: Client
             }
         }
     }
+    // The admission of a replacement may have failed, and an operator would try again.
+    grow(world).await;
     until(world, "two may fail in the end", || all_say(world, |safety| may_fail(safety) == 2)).await;
+}
+
+async fn grow(world: &World) {
+    while world.known().len() < MEMBERS {
+        // Each size stores something in its own way.
+        sleep(Duration::from_millis(world.roll(2000..7000))).await;
+        add_disk(world).await;
+        world.start_members();
+    }
 }
 
 /// A node is away for a moment, or slow, so that it is up and lacks something.
