@@ -20,6 +20,7 @@ mod server;
 mod slow_disks;
 mod tls;
 
+use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,6 +45,9 @@ pub use tls::explain;
 
 /// The pieces are concatenated on the wire, without copying them.
 pub type Payload = Vec<Bytes>;
+
+/// What a node lets the other nodes of its process read without a call. Its type belongs to a higher layer.
+pub type Shared = Arc<dyn Any + Send + Sync>;
 
 /// The caller, as identified by its certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -77,6 +81,12 @@ pub trait Transport: Send + Sync + 'static {
     /// Returns how a call to `node` goes.
     fn way_to(&self, _node: NodeId) -> Way {
         Way::Network
+    }
+
+    /// Returns what `node`, which may be this node, shares through its handlers. `None` unless it is a node of this
+    /// process and answers calls.
+    fn shared_by(&self, _node: NodeId) -> Option<Shared> {
+        None
     }
 
     /// Whether `node` is probably reachable, judging by recent messages from it.

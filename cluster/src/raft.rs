@@ -12,6 +12,7 @@ mod group_set;
 mod group_split;
 mod heartbeats;
 mod linearizable;
+mod local_quorum;
 mod log;
 mod message;
 mod network;
@@ -45,6 +46,8 @@ mod failed_disk_test;
 mod group_test;
 #[cfg(test)]
 mod idle_test;
+#[cfg(test)]
+mod local_quorum_test;
 #[cfg(test)]
 mod lost_log_test;
 #[cfg(test)]

@@ -15,7 +15,7 @@ use crate::client::remote_view::RemoteView;
 use crate::client::routing::Routing;
 use crate::client::wire::{ReadIndexAnswer, ReadIndexRequest};
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::{GroupId, OwnerKey};
+use crate::id::{GroupId, NodeId, OwnerKey};
 use crate::metadata::view::MetadataView;
 use crate::peer::Method;
 use crate::raft::Group;
@@ -92,6 +92,9 @@ impl Reader {
     #[inline(never)]
     pub fn read(&self, route: Route, query: Query) -> BoxFuture<'_, Result<Answer>> {
         Box::pin(async move {
+            if let Some(answer) = self.answer_from_neighbour(route, &query) {
+                return answer;
+            }
             let mut restarts = 0;
             loop {
                 let view = self.view(route).await?;
@@ -108,6 +111,23 @@ impl Reader {
                 }
             }
         })
+    }
+
+    /// Answers for a group without a replica on this node, if its leader is another disk of this process and has the
+    /// records in memory. A read that needs the disk goes through a remote view, which gives up if that disk hangs.
+    fn answer_from_neighbour(&self, route: Route, query: &Query) -> Option<Result<Answer>> {
+        let Route::Owner(owner) = route else { return None };
+        let group = self.routing.placement.group_of(owner);
+        if self.routing.groups.find(group).is_some() {
+            return None;
+        }
+        let placement = self.routing.placement.now();
+        let replica_on = |node: &NodeId| Group::in_process(&self.routing.peers, *node, group);
+        let leader = placement.voters(group).iter().filter_map(replica_on).find(|replica| replica.is_leader())?;
+        let view = leader.view_at_once().filter(|view| view.covers(owner))?;
+        let answer = InMemoryView::new(view).answer(&**query).ok()?;
+        leader.count_work(owner);
+        Some(answer)
     }
 
     /// Returns when this node's replica leaves reads to the others. Run it beside a read of that replica.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::peer::{Caller, Payload, concatenate};
+use crate::peer::{Caller, Payload, Shared, concatenate};
 
 macro_rules! methods {
     ($($name:ident = $number:literal $class:ident),* $(,)?) => {
@@ -84,6 +84,7 @@ where
 #[derive(Clone, Default)]
 pub struct Handlers {
     by_method: BTreeMap<Method, Arc<dyn Handler>>,
+    pub(super) shared: Option<Shared>,
 }
 
 impl Handlers {
@@ -96,6 +97,11 @@ impl Handlers {
         let taken = self.by_method.insert(method, Arc::new(handler));
         assert!(taken.is_none(), "{method:?} has two handlers");
         self
+    }
+
+    /// Sets what `Transport::shared_by` returns for this node.
+    pub fn sharing(self, shared: Shared) -> Self {
+        Self { shared: Some(shared), ..self }
     }
 
     /// Returns the handler's future, or the reason why there is none.

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::NodeId;
-use crate::peer::{Caller, Class, Handlers, Method, Payload, Peers, Transport, concatenate};
+use crate::peer::{Caller, Class, Handlers, Method, Payload, Peers, Shared, Transport, concatenate};
 
 /// Time until a call fails if it or its answer was lost, unless its own limit is shorter. A real connection does not
 /// lose single messages, but breaks.
@@ -59,6 +59,7 @@ struct NetworkState {
     links: BTreeMap<(NodeId, NodeId, Class), Link>,
     calls: Calls,
     slow: BTreeSet<NodeId>,
+    shares_memory: bool,
 }
 
 /// Number and bytes of the calls, by caller, called node and method.
@@ -82,7 +83,8 @@ impl Network {
         let dice = StdRng::seed_from_u64(options.seed);
         let (up, deaths, cut, links) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
         let (calls, slow) = (Calls::new(), BTreeSet::new());
-        Self { inner: Arc::new(Mutex::new(NetworkState { options, dice, up, deaths, cut, links, calls, slow })) }
+        let state = NetworkState { options, dice, up, deaths, cut, links, calls, slow, shares_memory: false };
+        Self { inner: Arc::new(Mutex::new(state)) }
     }
 
     /// Returns the transport with which `node` calls others. It is valid from when the node serves until it goes down.
@@ -116,6 +118,11 @@ impl Network {
             self.cut(node, other);
             self.cut(other, node);
         }
+    }
+
+    /// Lets the nodes read what the others share, like the disks of one process. Cuts still affect only messages.
+    pub fn share_memory(&self) {
+        self.inner.lock().shares_memory = true;
     }
 
     pub fn heal_all(&self) {
@@ -254,6 +261,12 @@ impl Transport for MemoryPeers {
             Ok(sent) => Box::pin(sent.wait(limit, format!("{method:?} to node {}", to.0))),
             Err(error) => Box::pin(std::future::ready(Err(error))),
         }
+    }
+
+    fn shared_by(&self, node: NodeId) -> Option<Shared> {
+        let inner = self.network.inner.lock();
+        let may_look = inner.shares_memory && inner.deaths_of(self.node) == self.deaths;
+        inner.up.get(&node).filter(|_| may_look)?.handlers.shared.clone()
     }
 
     fn is_up(&self, node: NodeId) -> bool {

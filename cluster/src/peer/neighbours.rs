@@ -12,7 +12,7 @@ use onggi_storage_engine::env::spawn;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::NodeId;
 use crate::peer::server::LocalNodes;
-use crate::peer::{Caller, Mesh, Method, Payload, Transport, Way, concatenate};
+use crate::peer::{Caller, Mesh, Method, Payload, Shared, Transport, Way, concatenate};
 
 pub struct Neighbours {
     mesh: Mesh,
@@ -51,7 +51,7 @@ impl Transport for Neighbours {
         // must not be dropped.
         let mut handled = server.handlers.handle_pieces(Caller::Node(self.mesh.inner.node), method, payload);
         // Cached bytes are best read by the thread that sends them.
-        if method == Method::CHUNK_READ
+        if (method == Method::CHUNK_READ || method == Method::INLINE_READ)
             && let Some(answer) = handled.as_mut().now_or_never()
         {
             return ready(answer.map_err(|error| named(error.kind(), &error.to_string()))).boxed();
@@ -74,6 +74,10 @@ impl Transport for Neighbours {
 
     fn way_to(&self, node: NodeId) -> Way {
         if self.here.get(node).is_some() { Way::Process } else { Way::Network }
+    }
+
+    fn shared_by(&self, node: NodeId) -> Option<Shared> {
+        self.here.get(node)??.handlers.shared.clone()
     }
 
     fn is_up(&self, node: NodeId) -> bool {

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::error::Result;
 use crate::id::NodeId;
-use crate::peer::{Method, Payload, Peers, Transport, Way};
+use crate::peer::{Method, Payload, Peers, Shared, Transport, Way};
 
 /// Another transport, with the slow disks that this node knows of.
 pub struct SlowDisks {
@@ -49,6 +49,10 @@ impl Transport for SlowDisks {
 
     fn way_to(&self, node: NodeId) -> Way {
         self.peers.way_to(node)
+    }
+
+    fn shared_by(&self, node: NodeId) -> Option<Shared> {
+        self.peers.shared_by(node)
     }
 
     fn is_up(&self, node: NodeId) -> bool {

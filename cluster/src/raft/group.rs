@@ -131,7 +131,7 @@ impl Group {
         let state_machine = state_machine.held_by(state_machine_use.clone().try_acquire_owned().ok());
         let log_store = options.log_store;
         let log = Log::new(id, log_store.clone(), gate.clone());
-        let factory = NetworkFactory { group: id, network: options.network.clone() };
+        let factory = NetworkFactory { group: id, network: options.network.clone(), gate: gate.clone() };
         let raft = Raft::new(node.0, options.config, factory, log, state_machine)
             .await
             .map_err(|fatal| Error::caused_by(ErrorKind::Internal, format!("open group {}", id.0), fatal))?;
@@ -164,9 +164,10 @@ impl Group {
             state_machine_use,
         };
         let membership_index = group.membership().await?.log_id().as_ref().map(|log_id| log_id.index);
-        let term = group.raft.with_raft_state(|state| state.vote_ref().leader_id.term).await;
-        let term = term.map_err(|fatal| group.internal("read the vote", fatal))?;
-        group.gate.started(LogStart { membership_index, term });
+        let vote = group.raft.with_raft_state(|state| state.vote_ref().leader_id).await;
+        let vote = vote.map_err(|fatal| group.internal("read the vote", fatal))?;
+        group.gate.votes_for(vote);
+        group.gate.started(LogStart { membership_index, term: vote.term });
         Ok(group)
     }
 

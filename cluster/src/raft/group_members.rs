@@ -54,7 +54,7 @@ impl Group {
 
     /// Whether the group is running and its disk works. Otherwise, openraft keeps reporting the last state, and the
     /// leader of an idle group does not even notice that its disk has failed.
-    fn is_at_work(&self) -> bool {
+    pub(super) fn is_at_work(&self) -> bool {
         self.metrics.borrow_watched().running_state.is_ok() && self.disk.poison().check().is_ok()
     }
 

@@ -13,7 +13,10 @@
 //! - It closes when a membership with another voter is *appended*, not when it is applied. At that time, no other node
 //!   can have the entry, so none can be elected or commit.
 //!
-//! While the gate is closed, a read asks a majority first.
+//! A learner may apply a commit before this node does, and show it to a reader. So a read here also waits for the commits
+//! that this node has sent.
+//!
+//! While the gate is closed, a read asks a majority first: in memory (`local_quorum`), or by messages.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -30,8 +33,10 @@ use tokio::sync::Semaphore;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::NodeId;
 use crate::metadata::membership::RangeRecord;
+use crate::metadata::membership::groups::VoterSets;
 use crate::raft::group::Group;
-use crate::raft::options::{LogId, Membership, StoredMembership};
+use crate::raft::group_members::voter_sets;
+use crate::raft::options::{LeaderId, LogId, Membership, StoredMembership};
 use crate::store_view::StoreView;
 
 pub struct ReadGate {
@@ -51,6 +56,20 @@ struct Seen {
     start: Option<LogStart>,
     /// Index of the last membership that is known to be in the log.
     appended: Option<u64>,
+    /// The latest vote, which may not be stored yet.
+    vote: Option<LeaderId>,
+    /// The highest index that this node may have begun to apply.
+    committed: Option<u64>,
+    /// The highest index that this node has told another one to apply.
+    sent: Option<u64>,
+    leadership: Option<Arc<Leadership>>,
+}
+
+/// A term in which this node has applied an entry of its own, in this run.
+pub struct Leadership {
+    pub id: LeaderId,
+    /// Those of the last membership in the log, which is applied.
+    pub voters: VoterSets,
 }
 
 /// The log at the start of this run.
@@ -99,6 +118,7 @@ impl ReadGate {
     pub fn membership_appended(&self, index: u64, membership: &Membership) {
         let mut seen = self.seen.lock();
         seen.appended = Some(index);
+        seen.leadership = None;
         if !self.is_only_this_node(membership) {
             self.sole_voter.store(false, Ordering::Release);
         }
@@ -106,18 +126,55 @@ impl ReadGate {
 
     /// Called when the state contains `last` and everything before it, under `membership`.
     pub fn applied(&self, last: Option<&LogId>, membership: &StoredMembership) {
-        let seen = self.seen.lock();
+        let mut seen = self.seen.lock();
         let membership_index = membership.log_id().as_ref().map(|log_id| log_id.index);
         let is_newest = membership_index.is_some() && seen.appended <= membership_index;
         let led_by_this_node = |last: &LogId| last.leader_id.node_id == self.node.0;
         let of_this_run = |last: &LogId| seen.start.is_some_and(|start| last.leader_id.term > start.term);
-        let led_here = last.is_some_and(|last| led_by_this_node(last) && of_this_run(last));
-        let open = is_newest && led_here && self.is_only_this_node(membership.membership());
+        let own = last.filter(|last| is_newest && led_by_this_node(last) && of_this_run(last));
+        let open = own.is_some() && self.is_only_this_node(membership.membership());
         self.sole_voter.store(open, Ordering::Release);
+        seen.leadership =
+            own.map(|own| Arc::new(Leadership { id: own.leader_id, voters: voter_sets(membership.membership()) }));
+    }
+
+    /// Must be called before the vote is stored.
+    pub fn votes_for(&self, leader: LeaderId) {
+        let mut seen = self.seen.lock();
+        seen.vote = seen.vote.max(Some(leader));
+    }
+
+    pub fn vote(&self) -> Option<LeaderId> {
+        self.seen.lock().vote
+    }
+
+    /// Must be called before the entries up to `index` are applied.
+    pub fn commits(&self, index: u64) {
+        let mut seen = self.seen.lock();
+        seen.committed = seen.committed.max(Some(index));
+    }
+
+    /// Must be called before another node is told that the entries up to `index` are committed.
+    pub fn sends_commit(&self, index: u64) {
+        let mut seen = self.seen.lock();
+        seen.sent = seen.sent.max(Some(index));
+    }
+
+    fn sent_commit(&self) -> Option<u64> {
+        self.seen.lock().sent
+    }
+
+    /// Returns the leadership of this node, unless it knows of a later one. No replica has applied more than the returned
+    /// index, if there is no later leader.
+    pub fn leadership(&self) -> Option<(Arc<Leadership>, u64)> {
+        let seen = self.seen.lock();
+        let leadership = seen.leadership.clone().filter(|leadership| seen.vote == Some(leadership.id))?;
+        Some((leadership, seen.committed.max(seen.sent)?))
     }
 
     pub fn install_begins(&self) {
-        let _seen = self.seen.lock();
+        let mut seen = self.seen.lock();
+        seen.leadership = None;
         self.sole_voter.store(false, Ordering::Release);
         self.installing.store(true, Ordering::Release);
     }
@@ -187,11 +244,18 @@ impl ReadRounds {
 
 impl Group {
     /// Returns a view that contains every change that was acknowledged before the call, on any node. Fails with
-    /// `NotLeader` on a follower, which must ask the leader for its `read_index`, call `wait_applied`, and then take a
-    /// `local_view`.
+    /// `NotLeader` on a follower without a local quorum, which must ask the leader for its `read_index`, call
+    /// `wait_applied`, and then take a `local_view`.
     pub async fn linearizable_view(&self) -> Result<StoreView> {
-        if !self.gate.is_sole_voter() {
-            self.wait_for_majority_read().await?;
+        let index = match self.gate.is_sole_voter() {
+            true => self.gate.sent_commit(),
+            false => match self.local_read_index() {
+                Some(index) => Some(index),
+                None => Some(self.read_index().await?),
+            },
+        };
+        if let Some(index) = index {
+            self.wait_applied(index, self.options.commit_limit).await?;
         }
         self.local_view()
     }
@@ -239,6 +303,9 @@ impl Group {
 
     /// Waits until this node has applied the entry at `index`. Fails with `Unavailable` after `limit`.
     pub async fn wait_applied(&self, index: u64, limit: Duration) -> Result<()> {
+        if self.applied_index() >= Some(index) {
+            return Ok(());
+        }
         let wait = self.raft.wait(Some(limit));
         match wait.applied_index_at_least(Some(index), "a read").await {
             Ok(_) => Ok(()),
@@ -358,6 +425,29 @@ mod tests {
         assert!(!gate.is_sole_voter(), "node 2 still leads");
         gate.applied(Some(&log_id(1, 10)), &member(9, &[1]));
         assert!(gate.is_sole_voter());
+    }
+
+    #[test]
+    fn a_leadership_lasts_from_an_applied_entry_of_its_own_to_the_next_membership_or_vote() {
+        let gate = started(0, 0);
+        let index = || gate.leadership().map(|(_, index)| index);
+        gate.votes_for(LeaderId { term: 1, node_id: 1 });
+        gate.commits(5);
+        gate.applied(Some(&log_id(2, 4)), &member(0, &[1, 2, 3]));
+        assert_eq!(index(), None, "the leader before may have committed more");
+        gate.applied(Some(&log_id(1, 5)), &member(0, &[1, 2, 3]));
+        assert_eq!(index(), Some(5));
+        gate.sends_commit(6);
+        assert_eq!(index(), Some(6), "a follower may show it already");
+        gate.membership_appended(8, &voters(&[1, 2]));
+        assert_eq!(index(), None);
+        gate.commits(8);
+        gate.applied(Some(&log_id(1, 7)), &member(0, &[1, 2, 3]));
+        assert_eq!(index(), None, "the voters are not those of the log");
+        gate.applied(Some(&log_id(1, 8)), &member(8, &[1, 2]));
+        assert_eq!(index(), Some(8));
+        gate.votes_for(LeaderId { term: 2, node_id: 2 });
+        assert_eq!(index(), None);
     }
 
     #[test]

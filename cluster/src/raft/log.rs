@@ -1,5 +1,5 @@
 //! Log: implements the log storage of openraft for one group, on top of the log store.
-//! Owns: encoding entries, votes and positions (`format`), and telling the read gate about appended memberships.
+//! Owns: encoding entries, votes and positions (`format`), and telling the read gate about memberships, votes and commits.
 //! Does not own: batching and syncing, which `LogStore` does for all groups together.
 //! Invariant: votes, entries, truncations and purges go through the single queue of the store, in the order in which
 //! openraft issued them.
@@ -137,12 +137,14 @@ impl RaftLogStorage<TypeConfig> for Log {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        self.gate.votes_for(vote.leader_id);
         self.store.save_vote(self.group.0, VoteRecord(*vote).to_bytes()).await.map_err(io::Error::other)
     }
 
     /// Not synced. With an outdated value, more entries are applied again after the election, but none is lost.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let Some(committed) = committed else { return Ok(()) };
+        self.gate.commits(committed.index);
         self.store.save_committed(self.group.0, LogIdRecord(committed).to_bytes()).await.map_err(io::Error::other)
     }
 

@@ -33,6 +33,7 @@ use crate::id::{GroupId, NodeId};
 use crate::peer::{Method, Payload, Peers};
 use crate::raft::floor::{Confirmations, Confirmed};
 use crate::raft::format::command_of;
+use crate::raft::linearizable::ReadGate;
 use crate::raft::message::{
     AppendAnswer, AppendRequest, TransferAnswer, TransferMessage, VoteAnswer, VoteMessage, encode_append,
 };
@@ -93,6 +94,7 @@ impl Network {
 pub struct NetworkFactory {
     pub group: GroupId,
     pub network: Arc<Network>,
+    pub gate: Arc<ReadGate>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
@@ -101,7 +103,7 @@ impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
     async fn new_client(&mut self, target: u64, _node: &EmptyNode) -> PeerGroup {
         let peer = NodeId(target);
         let confirmed = self.network.confirmations.of(self.group, peer);
-        PeerGroup { group: self.group, peer, network: self.network.clone(), confirmed }
+        PeerGroup { group: self.group, peer, network: self.network.clone(), confirmed, gate: self.gate.clone() }
     }
 }
 
@@ -112,6 +114,7 @@ pub struct PeerGroup {
     pub peer: NodeId,
     pub network: Arc<Network>,
     confirmed: Arc<Confirmed>,
+    gate: Arc<ReadGate>,
 }
 
 impl PeerGroup {
@@ -151,6 +154,10 @@ impl PeerGroup {
         &self,
         request: AppendRequest,
     ) -> impl Future<Output = Result<AppendEntriesResponse<TypeConfig>, RpcError>> + Send + use<> {
+        // openraft tells the others of a commit before it tells the log.
+        if let Some(committed) = request.leader_commit {
+            self.gate.sends_commit(committed.index);
+        }
         let payload = encode_append(self.group, &request);
         let answer = self.call(Method::RAFT_APPEND, payload, self.network.append_limit);
         async move { Ok(decode::<AppendAnswer>(&answer.await?)?.0) }

@@ -44,6 +44,7 @@ pub fn serve_groups(groups: &Arc<GroupSet>, handlers: Handlers) -> Handlers {
         }
     };
     handlers
+        .sharing(groups.clone())
         .with(Method::RAFT_APPEND, service(Service::append))
         .with(Method::RAFT_VOTE, service(Service::vote))
         .with(Method::RAFT_PRE_VOTE, service(Service::pre_vote))

@@ -71,6 +71,9 @@ impl World {
     /// The nodes are hosts, or the disks of one host, which fail one by one, too.
     pub async fn found(seed: u64, scenario: Scenario) -> Self {
         let network = Network::new(NetworkOptions { seed, delay: QUICK, ..NetworkOptions::default() });
+        if scenario.is_one_host {
+            network.share_memory();
+        }
         let world = Self {
             inner: Arc::new(WorldState {
                 begun: Instant::now(),
