@@ -52,6 +52,11 @@ impl MetadataStore {
         self.rocks.get_async(ColumnFamily::InlinePayload, blob.as_bytes()).await.context("read inline payload")
     }
 
+    /// Returns `None` if the payload is missing, or only on the disk.
+    pub fn cached_inline_payload(&self, blob: BlobId) -> Option<Bytes> {
+        self.rocks.get_in_memory(ColumnFamily::InlinePayload, blob.as_bytes()).flatten()
+    }
+
     /// Returns blobs after `after` that were noted as freed, and not forgotten since.
     pub async fn freed(&self, after: Option<BlobId>, limit: usize) -> Result<Vec<BlobId>> {
         let from = after.map_or(vec![TABLE_FREED], |blob| [freed_key(blob), vec![0]].concat());

@@ -118,6 +118,10 @@ impl Readers {
     }
 
     pub fn pin(&self, blobs: Vec<BlobId>) -> ReadPin {
+        // Small objects have no chunks, and need not take the lock that all readers share.
+        if blobs.is_empty() {
+            return ReadPin { readers: self.clone(), blobs, is_late: false };
+        }
         let (now, mut pins) = (self.0.clock.now(), self.0.pins.lock());
         blobs.iter().for_each(|blob| *pins.counts.entry(*blob).or_default() += 1);
         let is_late = blobs.iter().any(|blob| pins.is_released(blob, now));
@@ -218,6 +222,9 @@ impl ReadPin {
 
 impl Drop for ReadPin {
     fn drop(&mut self) {
+        if self.blobs.is_empty() {
+            return;
+        }
         let pinned = &mut self.readers.0.pins.lock().counts;
         for blob in &self.blobs {
             match pinned.get_mut(blob) {

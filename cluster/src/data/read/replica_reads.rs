@@ -140,6 +140,10 @@ impl ReplicaReads {
         if set.is_only(inner.node) {
             return inline_here(inner.metadata.clone(), blob).await;
         }
+        // To rank the replicas takes longer than a read from memory.
+        if let Some(payload) = set.contains(inner.node).then(|| inner.metadata.cached_inline_payload(blob)).flatten() {
+            return Ok(payload);
+        }
         let mut attempts = inner.attempts(&set, |node| inner.inline_at(node, blob));
         // A payload never changes, so any replica that has it will do. Asking a neighbour pays only if it saves a seek.
         if inner.chunks.rotates() {
