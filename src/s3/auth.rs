@@ -17,7 +17,6 @@ use std::time::{Duration, SystemTime};
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, Method, Uri};
 use onggi_base::admission::ticket::{self, Sender};
-use onggi_base::http::timestamp::parse_iso_8601_basic;
 use onggi_base::observability::access;
 use onggi_services::accounts::identity::{Credentials, SESSION_KEY_PREFIX};
 use onggi_services::{Error, Principal, Services};
@@ -113,7 +112,7 @@ impl Authenticator {
         let signature = Signature {
             place: if presigned { "REST-QUERY-STRING" } else { "REST-HEADER" },
             made_s: match &proof {
-                Proof::Header(proof) | Proof::Query(proof) => parse_iso_8601_basic(&proof.date_time),
+                Proof::Header(proof) | Proof::Query(proof) => Some(proof.made_s),
                 Proof::QueryV2(_) | Proof::HeaderV2(_) => None,
             },
             is_payload_unsigned: matches!(body, BodyIntegrity::Unsigned),

@@ -10,7 +10,10 @@ pub fn quoted(etag: &ETag) -> String {
 }
 
 pub fn bare(etag: &ETag) -> String {
-    let mut text = hex::encode(etag.md5);
+    // `hex::encode` goes through characters, which takes several times as long. This fails only if the sizes differ.
+    let mut digits = [0; 32];
+    let _ = hex::encode_to_slice(etag.md5, &mut digits);
+    let mut text = str::from_utf8(&digits).unwrap_or_default().to_owned();
     if let Some(parts) = etag.parts {
         // Writing to a String cannot fail.
         let _ = write!(text, "-{parts}");

@@ -49,25 +49,40 @@ impl fmt::Debug for SigningKey {
     }
 }
 
+/// A key, and its HMAC before the message. That has hashed two of the six blocks of a signature.
+#[derive(Clone)]
+pub struct PreparedKey {
+    key: SigningKey,
+    mac: Hmac<Sha256>,
+}
+
+impl PreparedKey {
+    /// Like `SigningKey::sign`.
+    pub fn sign(&self, string_to_sign: &str) -> String {
+        to_hex(&finish_hmac(self.mac.clone(), string_to_sign.as_bytes()))
+    }
+}
+
 /// Cache of derived keys. Its key includes the secret, so a changed secret never finds an old entry.
 #[derive(Default)]
 pub struct SigningKeys {
-    derived: Mutex<HashMap<(String, String), SigningKey>>,
+    derived: Mutex<HashMap<(String, String), PreparedKey>>,
 }
 
 impl SigningKeys {
-    pub fn get(&self, secret: &SecretKey, credential: &Credential) -> SigningKey {
+    pub fn get(&self, secret: &SecretKey, credential: &Credential) -> PreparedKey {
         let from = (secret.expose().to_owned(), credential.scope());
         let mut derived = self.derived.lock();
-        if let Some(key) = derived.get(&from) {
-            return *key;
+        if let Some(prepared) = derived.get(&from) {
+            return prepared.clone();
         }
         if derived.len() >= SIGNING_KEYS_MAX {
             derived.clear();
         }
         let key = SigningKey::derive(secret, &credential.date, &credential.region, &credential.service);
-        derived.insert(from, key);
-        key
+        let prepared = PreparedKey { key, mac: begin_hmac(&key.0) };
+        derived.insert(from, prepared.clone());
+        prepared
     }
 }
 
@@ -103,9 +118,16 @@ fn to_hex(hash: &[u8; 32]) -> String {
     str::from_utf8(&text).unwrap_or_default().to_owned()
 }
 
-#[expect(clippy::expect_used, reason = "HMAC takes keys of any length: RFC 2104 §2")]
 fn hmac_sha256(key: &[u8], message: &[u8]) -> [u8; 32] {
-    let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes keys of any length");
+    finish_hmac(begin_hmac(key), message)
+}
+
+#[expect(clippy::expect_used, reason = "HMAC takes keys of any length: RFC 2104 §2")]
+fn begin_hmac(key: &[u8]) -> Hmac<Sha256> {
+    Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes keys of any length")
+}
+
+fn finish_hmac(mut mac: Hmac<Sha256>, message: &[u8]) -> [u8; 32] {
     mac.update(message);
     mac.finalize().into_bytes().into()
 }
@@ -190,8 +212,10 @@ fn push_header_value(out: &mut String, request: &SignedRequest<'_>, name: &str) 
 pub fn signed_header_names(list: &str, code: ErrorCode) -> Result<Vec<String>> {
     let names = list.split(';').map(|name| name.trim().to_ascii_lowercase()).filter(|name| !name.is_empty());
     let names: Vec<String> = names.collect();
-    let mut seen = HashSet::with_capacity(names.len());
-    match names.iter().all(|name| seen.insert(name.as_str())) {
+    // Clients sort the names, which proves that they differ without hashing them.
+    let all_differ =
+        names.is_sorted_by(|one, next| one < next) || names.iter().collect::<HashSet<&String>>().len() == names.len();
+    match all_differ {
         true => Ok(names),
         false => Err(S3Error::with_message(code, "SignedHeaders names a header more than once.")),
     }
@@ -224,6 +248,8 @@ pub struct ProofV4 {
     pub(crate) signature: String,
     /// `YYYYMMDDTHHMMSSZ`.
     pub(crate) date_time: String,
+    /// The same in Unix seconds.
+    pub(crate) made_s: u64,
     pub(crate) payload_hash: String,
     /// The query parameter with the signature, which is not signed itself.
     pub(crate) left_out: Option<&'static str>,
@@ -248,7 +274,7 @@ impl ProofV4 {
                 mismatch(self.access_key(), &string_to_sign, &self.signature).field("CanonicalRequest", canonical)
             );
         }
-        let signer = ChunkSigner::new(key, self.date_time.clone(), scope, self.signature.clone());
+        let signer = ChunkSigner::new(key.key, self.date_time.clone(), scope, self.signature.clone());
         BodyIntegrity::from_payload_hash(&self.payload_hash, Some(signer))
     }
 }
@@ -300,9 +326,9 @@ mod tests {
             service: "s3".to_owned(),
         };
         let (one, other) = (SecretKey::new("one"), SecretKey::new("other"));
-        let of_one = keys.get(&one, &credential("r".to_owned()));
-        assert_eq!(keys.get(&one, &credential("r".to_owned())), of_one);
-        assert_ne!(keys.get(&other, &credential("r".to_owned())), of_one);
+        let of_one = keys.get(&one, &credential("r".to_owned())).key;
+        assert_eq!(keys.get(&one, &credential("r".to_owned())).key, of_one);
+        assert_ne!(keys.get(&other, &credential("r".to_owned())).key, of_one);
         for region in 0..SIGNING_KEYS_MAX + 10 {
             keys.get(&one, &credential(region.to_string()));
         }

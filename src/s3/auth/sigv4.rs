@@ -47,7 +47,7 @@ impl ProofV4 {
                 return Err(S3Error::invalid_request(message));
             }
         };
-        Ok(Self { credential, signed_headers, signature, date_time, payload_hash, left_out: None })
+        Ok(Self { credential, signed_headers, signature, date_time, made_s: unix, payload_hash, left_out: None })
     }
 }
 
@@ -125,7 +125,7 @@ impl ProofV4 {
         let header = request.headers.get("x-amz-content-sha256").and_then(|value| value.to_str().ok());
         let payload_hash = request.query.get("X-Amz-Content-Sha256").or(header).unwrap_or(UNSIGNED_PAYLOAD).to_owned();
         let left_out = Some(SIGNATURE);
-        Ok(Self { credential, signed_headers, signature, date_time, payload_hash, left_out })
+        Ok(Self { credential, signed_headers, signature, date_time, made_s: signed_at, payload_hash, left_out })
     }
 }
 

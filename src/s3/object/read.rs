@@ -30,6 +30,9 @@ const TAGGING_COUNT: HeaderName = HeaderName::from_static("x-amz-tagging-count")
 
 const REPLICATION_STATUS: HeaderName = HeaderName::from_static("x-amz-replication-status");
 
+/// A map that grows to so many headers would hash them twice.
+const USUAL_HEADERS: usize = 12;
+
 /// An object and the range of it to return.
 pub struct ObjectRead {
     pub found: FoundObject,
@@ -102,8 +105,9 @@ fn not_modified(found: &FoundObject) -> Reply {
 fn write_identity(headers: &mut HeaderMap, found: &FoundObject) {
     reply::insert(headers, ETAG, etag::quoted(&found.object.etag));
     reply::insert(headers, LAST_MODIFIED, timestamp::http_date(found.modified_ms));
-    let versioned = found.bucket.versioning != Versioning::Never;
-    write_version(headers, versioned, found.id_text());
+    if found.bucket.versioning != Versioning::Never {
+        write_version(headers, true, found.id_text());
+    }
 }
 
 /// Returns `None` if no rule replicates the version and it is not a replica itself.
@@ -125,6 +129,7 @@ impl ObjectRead {
     /// Writes all headers of the response.
     pub async fn write_headers(&self, services: &Services, request: &Request, reply: &mut HeaderMap) -> Result<()> {
         let object = &self.found.object;
+        reply.reserve(USUAL_HEADERS);
         write_identity(reply, &self.found);
         reply.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
         reply::insert(reply, CONTENT_LENGTH, (self.range.end - self.range.start).to_string());

@@ -190,7 +190,10 @@ impl ContentReader {
         // A small last part is deleted with its record, so it is read now.
         let is_small = |last: &Segment| matches!(last.content, Content::Inline { .. });
         let last = if later.last().is_some_and(is_small) { segments.pop() } else { None };
-        let last: Vec<_> = stream(self.data.clone(), key.clone(), last.into_iter().collect()).collect().await;
+        let last: Vec<_> = match last {
+            Some(last) => stream(self.data.clone(), key.clone(), vec![last]).collect().await,
+            None => Vec::new(),
+        };
         if last.iter().any(|piece| piece.as_ref().is_err_and(|error| error.kind() == ClusterErrorKind::NotFound)) {
             return Err(Error::Vanished);
         }
