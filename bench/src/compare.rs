@@ -3,6 +3,8 @@
 //! Owns: the order and the ratios.
 //! Does not own: the load (`s3`).
 
+use std::num::NonZeroU32;
+
 use serde::Serialize;
 
 use crate::endpoint::Endpoint;
@@ -23,40 +25,60 @@ pub struct CompareOptions {
     /// Process ID of the second server.
     #[arg(long)]
     b_pid: Option<u32>,
+    /// Repeat the four runs so many times, and report the median and the range.
+    #[arg(long, default_value = "1")]
+    rounds: NonZeroU32,
     #[command(flatten)]
     load: LoadOptions,
 }
 
 #[derive(Serialize)]
 pub struct Comparison {
-    /// In the order in which they ran: A, B, B, A.
-    runs: [Report; 4],
+    /// In the order in which they ran: A, B, B, A, and so on.
+    runs: Vec<Report>,
     ratios: Vec<Ratio>,
 }
 
-/// A's figure divided by B's; each is the geometric mean of two runs.
+/// A's figure divided by B's. In a round, each is the geometric mean of two runs. These are the medians of the rounds.
 #[derive(Serialize)]
 struct Ratio {
     name: &'static str,
     a: f64,
     b: f64,
     ratio: f64,
+    least: f64,
+    most: f64,
+}
+
+impl Ratio {
+    /// `rounds` has A's and B's figure of each round, and must not be empty.
+    fn of(name: &'static str, rounds: &[(f64, f64)]) -> Self {
+        let sorted = |figure: fn(f64, f64) -> f64| {
+            let mut figures: Vec<f64> = rounds.iter().map(|(a, b)| figure(*a, *b)).collect();
+            figures.sort_by(f64::total_cmp);
+            figures
+        };
+        let median = |sorted: &[f64]| (sorted[(sorted.len() - 1) / 2] + sorted[sorted.len() / 2]) / 2.0;
+        let (a, b, ratios) = (sorted(|a, _| a), sorted(|_, b| b), sorted(|a, b| a / b));
+        let (least, most) = (ratios[0], ratios[ratios.len() - 1]);
+        Self { name, a: median(&a), b: median(&b), ratio: median(&ratios), least, most }
+    }
 }
 
 pub async fn run(options: &CompareOptions) -> anyhow::Result<Comparison> {
-    let a = Endpoint::parse(&options.a, options.load.ca.as_deref())?;
-    let b = Endpoint::parse(&options.b, options.load.ca.as_deref())?;
-    let runs = [
-        measure(&a, options.a_pid, None, &options.load).await?,
-        measure(&b, options.b_pid, None, &options.load).await?,
-        measure(&b, options.b_pid, None, &options.load).await?,
-        measure(&a, options.a_pid, None, &options.load).await?,
-    ];
+    let a = (Endpoint::parse(&options.a, options.load.ca.as_deref())?, options.a_pid);
+    let b = (Endpoint::parse(&options.b, options.load.ca.as_deref())?, options.b_pid);
+    let mut runs = Vec::new();
+    for _ in 0..options.rounds.get() {
+        for (endpoint, pid) in [&a, &b, &b, &a] {
+            runs.push(measure(endpoint, *pid, None, &options.load).await?);
+        }
+    }
     let ratios = ratios(&runs);
     Ok(Comparison { runs, ratios })
 }
 
-fn ratios(runs: &[Report; 4]) -> Vec<Ratio> {
+fn ratios(runs: &[Report]) -> Vec<Ratio> {
     type Figure = fn(&Report) -> Option<f64>;
     let figures: [(&'static str, Figure); 5] = [
         ("operations per second", |run| Some(run.operations_per_second())),
@@ -66,9 +88,12 @@ fn ratios(runs: &[Report; 4]) -> Vec<Ratio> {
         ("bytes written per user byte", |run| run.server.as_ref()?.written_per_user_byte),
     ];
     let ratio = |(name, figure): (&'static str, Figure)| {
-        let [Some(a1), Some(b1), Some(b2), Some(a2)] = runs.each_ref().map(figure) else { return None };
-        let (a, b) = ((a1 * a2).sqrt(), (b1 * b2).sqrt());
-        Some(Ratio { name, a, b, ratio: a / b })
+        let of_round = |round: &[Report; 4]| {
+            let [Some(a1), Some(b1), Some(b2), Some(a2)] = round.each_ref().map(figure) else { return None };
+            Some(((a1 * a2).sqrt(), (b1 * b2).sqrt()))
+        };
+        let rounds: Option<Vec<(f64, f64)>> = runs.as_chunks::<4>().0.iter().map(of_round).collect();
+        rounds.map(|rounds| Ratio::of(name, &rounds))
     };
     figures.into_iter().filter_map(ratio).collect()
 }
@@ -80,13 +105,14 @@ impl Comparison {
         } else {
             let load = &self.runs[0];
             println!("{:?} of {} bytes, {} at once, A B B A", load.operation, load.size, load.concurrency);
-            let mut table = Table::new(&["", &self.runs[0].endpoint, &self.runs[1].endpoint, "ratio"]);
+            let mut table = Table::new(&["", &self.runs[0].endpoint, &self.runs[1].endpoint, "ratio", "range"]);
             for row in &self.ratios {
                 table.row(vec![
                     row.name.into(),
                     format!("{:.3}", row.a),
                     format!("{:.3}", row.b),
                     format!("{:.2}", row.ratio),
+                    format!("{:.2}-{:.2}", row.least, row.most),
                 ]);
             }
             print!("{}", table.render());
@@ -94,5 +120,17 @@ impl Comparison {
         let failures: u64 = self.runs.iter().map(|run| run.failures).sum();
         anyhow::ensure!(failures == 0, "{failures} operations failed");
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Ratio;
+
+    #[test]
+    fn the_ratio_is_the_median_of_those_of_the_rounds() {
+        let odd = Ratio::of("rate", &[(8.0, 1.0), (6.0, 3.0), (12.0, 4.0)]);
+        assert_eq!([odd.a, odd.b, odd.ratio, odd.least, odd.most], [8.0, 3.0, 3.0, 2.0, 8.0]);
+        assert_eq!(Ratio::of("rate", &[(8.0, 1.0), (6.0, 3.0)]).ratio, 5.0);
     }
 }

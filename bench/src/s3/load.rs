@@ -25,6 +25,8 @@ const LATENCY_MICROSECONDS_MAX: u64 = 600_000_000;
 const FAILURE_MESSAGES_MAX: usize = 5;
 /// Ends the run if one worker has this many failures: the server is broken, not slow.
 const FAILURES_PER_WORKER_MAX: u64 = 1000;
+/// A server that refuses at once would otherwise reach that number in a moment.
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(1);
 
 /// Decides when operations start and when the run ends.
 pub struct Pace {
@@ -57,7 +59,10 @@ impl Pace {
         if number >= self.count || due >= start + self.period {
             return None;
         }
-        tokio::time::sleep_until(due).await;
+        // A timer waits for the next whole millisecond, even if its time has just come.
+        if self.interval.is_some() {
+            tokio::time::sleep_until(due).await;
+        }
         Some(due)
     }
 }
@@ -171,6 +176,7 @@ async fn work(
                 if recorded.failures >= FAILURES_PER_WORKER_MAX {
                     bail!("too many operations failed: {:?}", recorded.failure_messages);
                 }
+                tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
             }
         }
     }
