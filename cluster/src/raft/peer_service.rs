@@ -79,6 +79,15 @@ impl Service {
             request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id)),
         )?;
         group.admit_entries(request.prev_log_id.as_ref(), &request.entries)?;
+        if is_answered_at_once(&group, &request) {
+            group.refusals.accepted();
+            group.patience.heard();
+            // The group still learns what is committed.
+            drop(queued_now(
+                async move { answered(&group, group.raft.append_entries(request).await.map(AppendAnswer)) },
+            ));
+            return Ok(ready(Ok(vec![AppendAnswer(AppendEntriesResponse::Success).to_bytes()])).boxed());
+        }
         let (term, previous) = (request.vote.leader_id.term, request.prev_log_id);
         Ok(queued_now(async move {
             let answer = group.raft.append_entries(request).await;
@@ -217,6 +226,20 @@ fn is_of_a_stale_stream(request: &AppendRequest) -> bool {
     request.leader_commit.is_some_and(|commit| commit.leader_id.term > leader.term)
 }
 
+/// Whether an append has no entries, follows one that is synced here, and comes from the leader that has this node's vote.
+/// Reads confirm the leader with such appends, and openraft would answer only after syncing all *later* entries, too.
+fn is_answered_at_once(group: &Group, request: &AppendRequest) -> bool {
+    if !request.entries.is_empty() {
+        return false;
+    }
+    let synced = group.raft.watch_log_progress().get();
+    let is_synced =
+        synced.is_some_and(|synced| synced.vote == request.vote && request.prev_log_id <= synced.last_log_id);
+    // openraft publishes a new vote only after it has granted it. The log store has it before.
+    let vote = group.log_store.state(group.id.0).ok().and_then(|state| VoteRecord::from_bytes(&state.vote?).ok());
+    is_synced && vote.is_some_and(|vote| vote.0 == request.vote)
+}
+
 fn node_of(from: Caller) -> Result<NodeId> {
     match from {
         Caller::Node(node) => Ok(node),
@@ -243,8 +266,48 @@ fn queued_now(work: impl Future<Output = Result<Payload>> + Send + 'static) -> A
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::raft::options::{LeaderId, LogId};
+    use crate::raft::test_nodes::{ALL, ANNA, BERTA, CLARA, Nodes, create_user};
+    use crate::testing::simulate;
+
+    #[test]
+    fn a_follower_confirms_its_leader_during_a_sync_but_no_entry_that_it_has_not_synced() {
+        simulate(1, async || {
+            let nodes = Nodes::start_as_voters().await;
+            let (anna, berta) = (nodes.system(ANNA), nodes.system(BERTA));
+            create_user(anna, "early").await.expect("commits");
+            nodes.until_all_have(&ALL, &["early".to_owned()].into()).await;
+            let progress = anna.raft.watch_log_progress().get().expect("has a log");
+            let (vote, early) = (progress.vote, progress.last_log_id.expect("has entries"));
+            let late = LogId { index: early.index + 1, ..early };
+            let is_answered = |previous| {
+                let request =
+                    AppendRequest { vote, prev_log_id: Some(previous), entries: Vec::new(), leader_commit: None };
+                is_answered_at_once(berta, &request)
+            };
+            nodes.until("Berta has synced it", |_| is_answered(early)).await;
+
+            for node in [BERTA, CLARA] {
+                nodes.set_sync_time(node, Duration::from_millis(250));
+            }
+            let read = async {
+                let has_late = |node: &NodeId| nodes.system(*node).status().last_log_index == Some(late.index);
+                nodes.until("both followers have the entry", |_| [BERTA, CLARA].iter().all(has_late)).await;
+                anna.read_index().await.expect("reads");
+                assert!(!is_answered(late) && !nodes.users(ANNA).contains("late"), "the sync has not ended");
+            };
+            let (created, ()) = tokio::join!(create_user(anna, "late"), read);
+            created.expect("commits");
+
+            let leader_id = LeaderId { term: vote.leader_id.term + 1, node_id: CLARA.0 };
+            let next = VoteRecord(Vote { leader_id, committed: false }).to_bytes();
+            berta.log_store.save_vote(GroupId::SYSTEM.0, next).await.expect("saves");
+            assert!(!is_answered(early), "Clara may lead");
+        });
+    }
 
     #[test]
     fn a_commit_of_a_later_leader_is_not_taken_from_an_older_one() {

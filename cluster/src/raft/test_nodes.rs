@@ -136,6 +136,10 @@ impl Nodes {
         self.disks.insert(node, left);
     }
 
+    pub fn set_sync_time(&self, node: NodeId, time: Duration) {
+        self.disks[&node].database.set_sync_time(time);
+    }
+
     /// Gives a stopped node an empty disk.
     pub fn wipe(&mut self, node: NodeId) {
         self.disks.insert(node, Disk::new());
