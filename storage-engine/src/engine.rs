@@ -71,7 +71,8 @@ impl StorageEngine {
             let disk = Disk::open(directory, &environment, options.cluster, options.reserve.clone())?;
             rocks::check_not_lost(directory)?;
             let rotates = options.rotates.or_else(|| disk::rotates(directory)).unwrap_or(false);
-            (options.rocks.rotates, options.chunk_store.rotates) = (rotates, rotates);
+            (options.rocks.rotates, options.log_store.rotates, options.chunk_store.rotates) =
+                (rotates, rotates, rotates);
             let (poison, lock) = (disk.poison().clone(), disk.lock.clone());
             let rocks = Rocks::open_holding(&directory.join("rocks"), &options.rocks, poison, lock)?;
             Self::open_stores(options, environment, disk, rocks)

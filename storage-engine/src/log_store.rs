@@ -10,6 +10,7 @@
 //! cancel-safe: one that is dropped while it waits for room in the queue does nothing, but one that is dropped later
 //! still takes effect.
 
+mod group_commit;
 mod group_log;
 mod key;
 mod lost;
@@ -65,6 +66,8 @@ struct Shared {
     options: LogStoreOptions,
     groups: Mutex<HashMap<u32, Arc<Mutex<GroupLog>>>>,
     counters: Counters,
+    /// Entries that were queued since the start.
+    appended: AtomicU64,
     /// The changes of the current round.
     waiting: Mutex<Vec<WeakCompletion>>,
 }
@@ -92,6 +95,7 @@ impl LogStore {
             options,
             groups: Mutex::new(groups),
             counters: Counters::default(),
+            appended: AtomicU64::new(0),
             waiting: Mutex::default(),
         });
         let queue = Queue::start(Writer::new(shared.clone(), mark, recovered.round))?;
@@ -107,6 +111,7 @@ impl LogStore {
         let queued = room.and_then(|room| {
             self.change(group, room, completion.clone(), |log, sequence| {
                 log.append(&entries, sequence)?;
+                add(&self.shared.appended, entries.len());
                 Ok(Some(Change::Append(entries)))
             })
         });
@@ -304,11 +309,13 @@ pub struct LogStoreOptions {
     pub queue_bytes_max: usize,
     /// Maximum size of a round, so that its sync, and everybody who waits for it, does not take too long.
     pub round_bytes_max: usize,
+    /// The log is on a hard disk, where a round may wait for more entries. `StorageEngine::open` sets this.
+    pub rotates: bool,
 }
 
 impl Default for LogStoreOptions {
     fn default() -> Self {
-        Self { tail_bytes_max: 32 << 20, queue_bytes_max: 32 << 20, round_bytes_max: 8 << 20 }
+        Self { tail_bytes_max: 32 << 20, queue_bytes_max: 32 << 20, round_bytes_max: 8 << 20, rotates: false }
     }
 }
 

@@ -47,8 +47,9 @@ type RpcError = RPCError<TypeConfig>;
 
 type AppendResult = Result<StreamAppendResult<TypeConfig>, RpcError>;
 
-/// Appends in flight from one group to one follower: enough to cover a round trip and a sync.
-const APPENDS_IN_FLIGHT_MAX: usize = 16;
+/// Appends in flight from one group to one follower. Proposals are mostly sent one by one, and those beyond this number
+/// miss the follower's next sync.
+const APPENDS_IN_FLIGHT_MAX: usize = 64;
 
 /// Snapshots that this node sends at a time, all groups and peers together.
 const SNAPSHOTS_SENDING_MAX: usize = 2;

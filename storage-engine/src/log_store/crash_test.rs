@@ -274,7 +274,7 @@ fn open_on(directory: &Path, rotates: bool) -> crate::error::Result<(Rocks, LogS
     // RocksDB reserves as much space for a log as for a memtable, which takes time on an in-memory file system.
     let rocks_options = RocksOptions { write_buffer_bytes: 8 << 20, rotates, ..RocksOptions::default() };
     let rocks = Rocks::open(&directory.join("rocks"), &rocks_options, poison.clone())?;
-    let options = LogStoreOptions { tail_bytes_max: 4096, ..LogStoreOptions::default() };
+    let options = LogStoreOptions { tail_bytes_max: 4096, rotates, ..LogStoreOptions::default() };
     let store = LogStore::open(directory, rocks.clone(), poison, &Environment::real(), options)?;
     Ok((rocks, store))
 }

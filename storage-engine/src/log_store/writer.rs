@@ -6,11 +6,14 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::Receiver;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::Shared;
+use super::group_commit::GroupCommit;
 use super::key::{self, State};
 use super::sync_mark::SyncMark;
 use crate::error::{Context, Result};
@@ -30,11 +33,14 @@ pub(super) struct Writer {
     mark: SyncMark,
     /// The last synced round.
     round: u64,
+    /// Only on a hard disk.
+    group_commit: Option<GroupCommit>,
 }
 
 impl Writer {
     pub fn new(shared: Arc<Shared>, mark: SyncMark, round: u64) -> Self {
-        Self { shared, mark, round }
+        let group_commit = shared.options.rotates.then(GroupCommit::default);
+        Self { shared, mark, round, group_commit }
     }
 
     /// Runs until it is told to stop, or the last handle is gone.
@@ -51,8 +57,8 @@ impl Writer {
 
     /// Waits for a request, and then takes all others that are queued, so that everything that arrived during the last
     /// sync is one round. Returns `false` if nothing may follow.
-    fn collect(&self, queue: &Receiver<Message>, requests: &mut Vec<Request>) -> bool {
-        let mut bytes = 0;
+    fn collect(&mut self, queue: &Receiver<Message>, requests: &mut Vec<Request>) -> bool {
+        let (mut bytes, mut deadline) = (0, None);
         let mut next = queue.recv().ok();
         loop {
             match next {
@@ -60,14 +66,24 @@ impl Writer {
                 Some(Message::Stop) => return false,
                 Some(Message::Request(request)) => {
                     bytes += request.change.as_ref().map_or(0, Change::bytes);
+                    if let (Some(commit), Some(Change::Append(entries))) = (&mut self.group_commit, &request.change) {
+                        commit.note_taken(entries.len());
+                    }
                     requests.push(request);
                 }
             }
             if bytes >= self.shared.options.round_bytes_max || requests.len() >= ROUND_REQUESTS_MAX {
                 return true;
             }
-            next = queue.try_recv().ok();
+            next = queue.try_recv().ok().or_else(|| self.wait_for_more(queue, &mut deadline));
         }
+    }
+
+    /// The first wait of a round sets its `deadline`.
+    fn wait_for_more(&self, queue: &Receiver<Message>, deadline: &mut Option<Instant>) -> Option<Message> {
+        let window = self.group_commit.as_ref()?.window()?;
+        let now = Instant::now();
+        queue.recv_timeout(deadline.get_or_insert(now + window).saturating_duration_since(now)).ok()
     }
 
     fn write_round(&mut self, requests: &mut Vec<Request>) {
@@ -118,7 +134,11 @@ impl Writer {
 
     /// Syncs the round that was written last.
     fn sync(&mut self) -> Result<()> {
+        let begun = Instant::now();
         self.shared.rocks.sync_log().context("write log")?;
+        if let Some(commit) = &mut self.group_commit {
+            commit.note_sync(self.shared.appended.load(Ordering::Relaxed), begun.elapsed());
+        }
         log_store::add(&self.shared.counters.syncs, 1);
         self.round += 1;
         self.mark.store(self.round);
