@@ -46,8 +46,11 @@ pub use layout::{DiskId, PAYLOAD_BYTES_MAX};
 pub use reader::DamagedChunk;
 pub use recovery::Recovery;
 
-/// On a hard disk, appends wait once an extent has the unsynced bytes of so many early syncs.
+/// On a hard disk, appends wait once so many times `early_sync_bytes` of an extent are only in the page cache.
 const EARLY_SYNCS_AHEAD_MAX: u64 = 3;
+
+/// A hard disk has one early sync in place of so many, because runs already keep the last sync of a body short.
+const EARLY_SYNCS_MERGED: u64 = 8;
 
 /// Cheap to clone. File operations run on blocking threads. Dropping the future of a call does not undo it.
 #[derive(Clone)]
@@ -104,17 +107,21 @@ impl ChunkStore {
         appended
     }
 
-    /// Waits for the sync in progress. The page cache would take more than a hard disk can sync before it counts as hanging.
+    /// Waits for the runs or the sync in progress. The page cache would take far more than a hard disk can write in time.
     async fn wait_if_far_ahead(&self, appended: &Appended) {
         let options = &self.store.options;
-        if options.rotates && appended.unsynced_bytes() >= EARLY_SYNCS_AHEAD_MAX * options.early_sync_bytes {
+        let cached_bytes = appended.end.saturating_sub(appended.extent.handed_over());
+        if options.rotates && cached_bytes >= EARLY_SYNCS_AHEAD_MAX * options.early_sync_bytes {
             drop(appended.extent.queue.lock().await);
         }
     }
 
-    /// Syncs a long body while it arrives, so that the sync at its end is short.
+    /// Syncs a long body while it arrives, or writes its runs, so that the sync at its end is short.
     fn sync_early(&self, appended: &Appended) {
-        if appended.unsynced_bytes() < self.store.options.early_sync_bytes {
+        let options = &self.store.options;
+        let merged = if options.rotates { EARLY_SYNCS_MERGED } else { 1 };
+        let is_sync_due = appended.unsynced_bytes() >= merged * options.early_sync_bytes;
+        if !is_sync_due && !appended.extent.has_run_before(appended.end) {
             return;
         }
         // If the lock is taken, a sync is already in progress.
@@ -122,7 +129,10 @@ impl ChunkStore {
         let (store, appended) = (self.store.clone(), appended.clone());
         spawn_blocking(move || {
             // A failure poisons the disk, and so reaches everybody who waits for these chunks.
-            let _ = store.sync(&[appended]);
+            let _ = match is_sync_due {
+                true => store.sync(&[appended]),
+                false => appended.extent.write_back(appended.end, &store.poison),
+            };
             drop(turn);
         });
     }
@@ -254,7 +264,7 @@ pub struct ChunkStoreOptions {
     /// Free space that is reserved for metadata and deletes. With less, appends fail with `Full`.
     pub reserve_bytes: u64,
     /// An extent is synced in the background each time this much was appended, so that the sync at the end of a long
-    /// body is short (docs/internals/storage.md, "Chunks").
+    /// body is short (docs/internals/storage.md, "Chunks"). A hard disk gets runs of half this size instead.
     pub early_sync_bytes: u64,
     /// The index is flushed after this many appended bytes, which limits what a restart has to scan.
     pub checkpoint_bytes: u64,

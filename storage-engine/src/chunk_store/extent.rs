@@ -31,8 +31,12 @@ pub struct Extent {
     progress: Mutex<Progress>,
     synced: AtomicU64,
     last_sync_bytes: AtomicU64,
+    /// Only on a hard disk.
+    runs: Option<Arc<Runs>>,
+    /// End of the last run.
+    written_back: AtomicU64,
     /// Held during an fdatasync and the commit that follows. Only one sync runs at a time, so that frames are committed
-    /// in file order.
+    /// in file order. Also held during a run, whose error a concurrent sync would not see.
     sync_turn: Mutex<()>,
     /// Async waiters queue here for `sync_turn`, so that none of them holds a thread.
     pub queue: Arc<tokio::sync::Mutex<()>>,
@@ -41,6 +45,20 @@ pub struct Extent {
 struct Progress {
     written: u64,
     frames: VecDeque<DurableFrame>,
+}
+
+/// A hard disk gets long bodies in runs, without a sync. That keeps it busy from a body's start, needs no commit of the
+/// file system's journal, and lets a sync of the log pass after each run.
+pub struct Runs {
+    bytes: u64,
+    /// One run at a time on the whole disk, or the kernel would mix them, with a seek for each piece.
+    turn: Mutex<()>,
+}
+
+impl Runs {
+    pub fn new(bytes: u64) -> Self {
+        Self { bytes, turn: Mutex::new(()) }
+    }
 }
 
 /// Everything that a sync needs besides the extent.
@@ -53,7 +71,7 @@ pub struct SyncContext<'a> {
 
 impl Extent {
     /// `file` must contain its header, which need not be durable yet.
-    pub fn new(id: ExtentId, file: Arc<dyn DiskFile>) -> Self {
+    pub fn new(id: ExtentId, file: Arc<dyn DiskFile>, runs: Option<Arc<Runs>>) -> Self {
         let progress = Progress { written: EXTENT_HEADER_BYTES, frames: VecDeque::new() };
         Self {
             id,
@@ -61,6 +79,8 @@ impl Extent {
             progress: Mutex::new(progress),
             synced: AtomicU64::new(0),
             last_sync_bytes: AtomicU64::new(0),
+            runs,
+            written_back: AtomicU64::new(0),
             sync_turn: Mutex::new(()),
             queue: Arc::default(),
         }
@@ -87,6 +107,41 @@ impl Extent {
         self.last_sync_bytes.load(Ordering::Relaxed)
     }
 
+    /// Returns the end of the bytes that were handed to the disk, whether or not they are durable.
+    pub fn handed_over(&self) -> u64 {
+        self.written_back.load(Ordering::Relaxed).max(self.synced())
+    }
+
+    /// Returns whether the bytes before `end` that the disk lacks are enough for a run.
+    pub fn has_run_before(&self, end: u64) -> bool {
+        self.runs.as_ref().is_some_and(|runs| self.handed_over() + runs.bytes <= end)
+    }
+
+    /// Hands the runs before `end` to the disk.
+    pub fn write_back(&self, end: u64, poison: &Poison) -> Result<()> {
+        let _turn = lock(&self.sync_turn);
+        self.write_runs(end, poison)
+    }
+
+    fn write_runs(&self, end: u64, poison: &Poison) -> Result<()> {
+        let Some(runs) = &self.runs else { return Ok(()) };
+        while self.has_run_before(end) {
+            // Runs end at round offsets, so that no page is written twice.
+            let start = self.handed_over();
+            let run_end = (start + 1).next_multiple_of(runs.bytes);
+            let _turn = lock(&runs.turn);
+            poison.check()?;
+            let _pending = poison.pending();
+            self.file.write_back(start..run_end).map_err(|source| self.sync_failed(source, poison))?;
+            self.written_back.store(run_end, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    fn sync_failed(&self, source: io::Error, poison: &Poison) -> Error {
+        poison.set(Error::new(ErrorKind::DiskFailed, format!("sync extent {:016x}", self.id.0)).with_source(source))
+    }
+
     /// Returns after everything before `end` is durable and indexed. One call serves all waiters whose bytes were
     /// written before its fdatasync began. They find the work done when they get their turn.
     pub fn sync_through(&self, end: u64, context: SyncContext<'_>) -> Result<()> {
@@ -99,6 +154,7 @@ impl Extent {
     }
 
     fn sync(&self, context: SyncContext<'_>) -> Result<()> {
+        self.write_runs(self.written(), context.poison)?;
         context.poison.check()?;
         let (frames, through) = {
             let progress = lock(&self.progress);
@@ -107,10 +163,7 @@ impl Extent {
         let pending = context.poison.pending();
         let synced = self.file.sync_data();
         drop(pending);
-        synced.map_err(|source| {
-            let failed = Error::new(ErrorKind::DiskFailed, format!("sync extent {:016x}", self.id.0));
-            context.poison.set(failed.with_source(source))
-        })?;
+        synced.map_err(|source| self.sync_failed(source, context.poison))?;
         context.counters.syncs.add(1);
         context.index.commit(self.id, &frames, through)?;
         lock(&self.progress).frames.drain(..frames.len());

@@ -1,10 +1,11 @@
 //! Tests of what saves seeks on a hard disk.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use super::ChunkStoreOptions;
 use super::test_bed::{TestBed, options};
+use crate::error::ErrorKind;
 
 fn hard_disk() -> ChunkStoreOptions {
     ChunkStoreOptions { rotates: true, lanes: 4, extent_bytes_max: 1 << 30, preallocation_bytes: 8 << 20, ..options() }
@@ -37,4 +38,30 @@ fn zeros_are_written_once_for_many_short_syncs_and_not_for_long_ones() {
         // The others are the header and three frames.
         assert_eq!(writes.load(Ordering::Relaxed) - 4, expected, "{rotates}, {bytes}");
     }
+}
+
+#[test]
+fn a_long_body_is_written_in_runs_and_synced_once() {
+    let mut bed = TestBed::with_options(1, 1 << 40, ChunkStoreOptions { lanes: 1, ..hard_disk() });
+    bed.append(&[120_000]).expect("appends");
+    let steps = Arc::new(Mutex::new(Vec::new()));
+    let seen = steps.clone();
+    bed.fs.witness.call(move |step| seen.lock().expect("steps").push(step));
+    let first = bed.unsynced[0].clone();
+    first.extent.write_back(first.end, &bed.store.poison).expect("writes");
+    assert_eq!((first.extent.handed_over(), first.extent.synced()), (100_000, 0));
+
+    bed.append(&[40_000]).and_then(|()| bed.sync()).expect("stores");
+    let (run, frame, sync) = ("write back a file", "write to a file", "sync a file");
+    assert_eq!(*steps.lock().expect("steps"), [run, run, frame, run, sync]);
+}
+
+#[test]
+fn nothing_is_acknowledged_after_a_run_has_failed() {
+    let mut bed = TestBed::with_options(1, 1 << 40, hard_disk());
+    bed.append(&[60_000]).expect("appends");
+    bed.fs.fail_syncs(1);
+    let first = bed.unsynced[0].clone();
+    assert!(first.extent.write_back(first.end, &bed.store.poison).is_err());
+    assert_eq!(bed.sync().expect_err("the disk would call this sync a success").kind, ErrorKind::DiskFailed);
 }

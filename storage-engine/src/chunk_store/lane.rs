@@ -125,7 +125,7 @@ impl OpenExtent {
         let fs = &store.environment.fs;
         let file = fs.open(&store.files.path(id), OpenMode::CreateNew).context("create extent")?;
         if store.options.rotates {
-            // Direct writes of concurrent bodies would cost a seek each. A sync writes a long run instead.
+            // Direct writes of concurrent bodies would cost a seek each. They are written in runs instead.
             file.cache_writes();
         }
         if let Err(source) = file.write_at(&[io::IoSlice::new(&header)], 0) {
@@ -144,7 +144,7 @@ impl OpenExtent {
         }
         store.files.insert(id, file.clone());
         let zeroed = (store.options.rotates && !fs.copies_on_write(&store.options.directory)).then_some(0);
-        Ok(Self { extent: Arc::new(Extent::new(id, file)), allocated: EXTENT_HEADER_BYTES, zeroed })
+        Ok(Self { extent: Arc::new(Extent::new(id, file, store.runs.clone())), allocated: EXTENT_HEADER_BYTES, zeroed })
     }
 
     fn is_too_full_for(&self, frame_bytes: u64, extent_bytes_max: u64) -> bool {

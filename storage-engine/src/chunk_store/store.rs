@@ -3,11 +3,11 @@
 //! Owns: the lanes, and what they share.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 
-use crate::chunk_store::extent::{Frame, SyncContext};
+use crate::chunk_store::extent::{Frame, Runs, SyncContext};
 use crate::chunk_store::index::{Index, Origin};
 use crate::chunk_store::lane::{Appended, Lane};
 use crate::chunk_store::layout::ExtentId;
@@ -31,6 +31,8 @@ pub struct Store {
     pub counters: Counters,
     pub quarantine: Quarantine,
     pub recent_reads: RecentReads,
+    /// Only on a hard disk.
+    pub runs: Option<Arc<Runs>>,
     scrub: Mutex<ScrubStatus>,
     lanes: Vec<Mutex<Lane>>,
     /// Chunks that survive garbage collection are likely to live long, so they are kept apart from new ones.
@@ -56,6 +58,7 @@ impl Store {
             counters: Counters::default(),
             quarantine: Quarantine::default(),
             recent_reads: RecentReads::default(),
+            runs: options.rotates.then(|| Arc::new(Runs::new(options.early_sync_bytes.div_ceil(2)))),
             scrub: Mutex::default(),
             options,
             environment,

@@ -74,7 +74,7 @@ impl Bench {
     fn new() -> Self {
         let ((began_tx, began), (end, ends)) = (channel(), channel());
         let file = GatedFile { began: Mutex::new(began_tx), ends: Mutex::new(ends) };
-        let extent = Arc::new(Extent::new(ExtentId(1), Arc::new(file)));
+        let extent = Arc::new(Extent::new(ExtentId(1), Arc::new(file), None));
         let index = Arc::new(Index::open(Arc::new(MemoryIndexStore::new(Fuse::never()))).expect("index"));
         Self { extent, index, poison: Poison::default(), began, end }
     }
@@ -235,6 +235,6 @@ async fn a_long_body_does_not_run_far_ahead_of_a_hard_disk() {
     let mut third = std::pin::pin!(append(3));
     let waits = tokio::time::timeout(SOON, &mut third).await.is_err();
     bed.fs.hold_syncs.store(false, Ordering::SeqCst);
-    assert!(waits, "the first sync has not ended");
+    assert!(waits, "the first run has not ended");
     third.await.expect("append");
 }

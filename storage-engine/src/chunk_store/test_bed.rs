@@ -68,6 +68,7 @@ pub fn options() -> ChunkStoreOptions {
     options.lanes = 2;
     options.extent_bytes_max = 400_000;
     options.preallocation_bytes = 100_000;
+    options.early_sync_bytes = 100_000;
     options.reserve_bytes = 0;
     options.open_files_max = 3;
     options

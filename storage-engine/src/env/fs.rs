@@ -76,6 +76,11 @@ pub trait DiskFile: Send + Sync {
     fn punch_hole(&self, _pages: Range<u64>) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
+    /// Hands these bytes to the disk and waits for it, which does not make them durable. An error is as grave as that of
+    /// a sync, and the next sync does not repeat it.
+    fn write_back(&self, _bytes: Range<u64>) -> io::Result<()> {
+        Ok(())
+    }
     /// Returns after everything written before the call is durable.
     fn sync_data(&self) -> io::Result<()>;
 }
@@ -242,6 +247,22 @@ impl DiskFile for RealFile {
         Ok(rustix::fs::fallocate(&self.file, flags, pages.start, pages.end - pages.start)?)
     }
 
+    #[cfg(target_os = "linux")]
+    #[expect(unsafe_code, reason = "rustix has no `sync_file_range`")]
+    fn write_back(&self, bytes: Range<u64>) -> io::Result<()> {
+        use std::os::fd::AsRawFd;
+
+        let flags = libc::SYNC_FILE_RANGE_WAIT_BEFORE | libc::SYNC_FILE_RANGE_WRITE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
+        let (offset, length) = (bytes.start.cast_signed(), (bytes.end - bytes.start).cast_signed());
+        // SAFETY: the call takes no pointer, and the descriptor is open for as long as `self` exists.
+        if unsafe { libc::sync_file_range(self.file.as_raw_fd(), offset, length, flags) } == 0 {
+            return Ok(());
+        }
+        let error = io::Error::last_os_error();
+        // Some sandboxes lack the call. The next sync then writes the bytes.
+        if error.kind() == io::ErrorKind::Unsupported { Ok(()) } else { Err(error) }
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         self.file.sync_data()
     }
@@ -270,10 +291,20 @@ impl ProcessLock {
 
 #[cfg(test)]
 mod tests {
+    use std::io::IoSlice;
     use std::path::Path;
     use std::process::Command;
 
-    use super::{FileSystem, RealDisk};
+    use super::{FileSystem, OpenMode, RealDisk};
+
+    #[test]
+    fn the_kernel_accepts_a_write_back() {
+        let directory = tempfile::tempdir().expect("directory");
+        let file = RealDisk.open(&directory.path().join("extent"), OpenMode::CreateNew).expect("file");
+        file.write_at(&[IoSlice::new(&[7; 10_000])], 0).expect("writes");
+        file.write_back(100..8192).expect("writes back");
+        assert!(file.write_back(u64::MAX - 1..u64::MAX).is_err(), "errors are reported");
+    }
 
     #[test]
     fn the_size_of_a_disk_is_what_df_calls_used_and_available() {

@@ -198,6 +198,12 @@ impl SimulatedDisk {
         }
     }
 
+    fn wait_while_held(&self) {
+        while self.hold_syncs.load(Ordering::SeqCst) {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+
     /// Begins an operation that changes something.
     fn begin(&self, step: &'static str) -> io::Result<()> {
         self.witness.tell(step);
@@ -379,10 +385,21 @@ impl DiskFile for SimulatedFile {
         })
     }
 
+    /// Is held and fails like a sync, but makes nothing durable.
+    fn write_back(&self, _bytes: Range<u64>) -> io::Result<()> {
+        self.fs.wait_while_held();
+        self.fs.begin("write back a file")?;
+        self.with(|state, inode| {
+            let written = state.begin_sync();
+            if written.is_err() {
+                state.inodes.get_mut(&inode).ok_or(io::ErrorKind::NotFound)?.unsynced.clear();
+            }
+            written
+        })
+    }
+
     fn sync_data(&self) -> io::Result<()> {
-        while self.fs.hold_syncs.load(Ordering::SeqCst) {
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        self.fs.wait_while_held();
         self.fs.begin("sync a file")?;
         self.with(|state, inode| {
             let synced = state.begin_sync();
