@@ -170,7 +170,7 @@ impl Background {
         let interval_ms = u64::try_from(self.store.options.scrub_interval.as_millis()).unwrap_or(u64::MAX);
         let now_ms = self.store.environment.clock.unix_ms();
         // A scrub that a wrong clock dated in the future must not put off the next one.
-        now_ms.abs_diff(scrubber.position().finished_ms) >= interval_ms
+        now_ms.abs_diff(scrubber.position().rested_since_ms()) >= interval_ms
     }
 
     async fn audit(&self, stop: &CancellationToken) {

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use super::ChunkStoreOptions;
+use super::scrubber::Scrubber;
 use super::test_bed::{TestBed, options};
 use crate::error::ErrorKind;
 
@@ -64,4 +65,18 @@ fn nothing_is_acknowledged_after_a_run_has_failed() {
     let first = bed.unsynced[0].clone();
     assert!(first.extent.write_back(first.end, &bed.store.poison).is_err());
     assert_eq!(bed.sync().expect_err("the disk would call this sync a success").kind, ErrorKind::DiskFailed);
+}
+
+#[test]
+fn only_a_new_hard_disk_puts_off_its_first_scrub() {
+    for (rotates, is_new, expected) in [(true, true, true), (true, false, false), (false, true, false)] {
+        let mut bed = TestBed::with_options(1, 1 << 40, ChunkStoreOptions { rotates, ..options() });
+        if is_new {
+            Scrubber::open(bed.store.clone()).expect("opens");
+        }
+        bed.append(&[5_000]).and_then(|()| bed.reopen()).expect("stores");
+        let position = Scrubber::open(bed.store.clone()).expect("opens").position();
+        assert_eq!(position.rested_since_ms() > 0, expected, "{rotates}, {is_new}");
+        assert_eq!(bed.store.scrub_status().started_ms, 0);
+    }
 }

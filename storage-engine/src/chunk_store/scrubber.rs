@@ -32,6 +32,7 @@ pub struct Scrubber {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ScrubPosition {
     pub running: bool,
+    /// Before the first scrub of a hard disk: when it was new.
     pub started_ms: u64,
     pub finished_ms: u64,
     extent: u64,
@@ -44,6 +45,13 @@ pub struct ScrubPosition {
     extents_total: u64,
 }
 
+impl ScrubPosition {
+    /// Returns the time from which the interval to the next scrub counts.
+    pub fn rested_since_ms(&self) -> u64 {
+        if self.finished_ms == 0 { self.started_ms } else { self.finished_ms }
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ScrubStep {
     Finished,
@@ -54,8 +62,14 @@ impl Scrubber {
     /// Continues where the last scrub stopped.
     pub fn open(store: Arc<Store>) -> Result<Self> {
         let noted = store.index.noted(&scrub_key())?;
+        let is_new = noted.is_none() && store.index.records().is_empty();
         let position = noted.map(|bytes| ScrubPosition::from_bytes(&bytes)).transpose()?.unwrap_or_default();
-        let scrubber = Self { store, position, rocks: None, verification: None };
+        let mut scrubber = Self { store, position, rocks: None, verification: None };
+        // A scrub right away would only slow down the first uploads, or the rebuild.
+        if is_new && scrubber.store.options.rotates {
+            scrubber.position.started_ms = scrubber.store.environment.clock.unix_ms();
+            scrubber.save()?;
+        }
         scrubber.publish();
         Ok(scrubber)
     }
@@ -206,7 +220,7 @@ impl Scrubber {
         let position = &self.position;
         self.store.set_scrub_status(ScrubStatus {
             running: position.running,
-            started_ms: position.started_ms,
+            started_ms: if position.running || position.finished_ms > 0 { position.started_ms } else { 0 },
             finished_ms: position.finished_ms,
             extents_done: position.extents_done,
             extents_total: position.extents_total,
