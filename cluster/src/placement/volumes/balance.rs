@@ -26,6 +26,9 @@ const BATCH_BYTES_MAX: u64 = 256 << 20;
 /// How finely parts of a disk are compared. A small store on a large disk has its volumes evenly spread, too.
 const UNITS: i128 = 1_000_000_000_000_000;
 
+/// A smaller difference is not worth the seeks of a move, if the data is spread over as many volumes on both disks.
+const TRIVIAL_UNITS: i128 = UNITS / 100;
+
 /// A hard disk takes volumes from SSDs until it is so full, and gives them some once it is that full (`fast_disks`).
 const TAKES_FROM_SSD_UNITS: i128 = UNITS / 2;
 const GIVES_TO_SSD_UNITS: i128 = UNITS / 4 * 3;
@@ -35,6 +38,8 @@ const GIVES_TO_SSD_UNITS: i128 = UNITS / 4 * 3;
 struct Fill {
     node: NodeId,
     stored_bytes: u64,
+    /// The volumes that have any bytes.
+    volumes: u64,
     /// The part of the disk that the store can use.
     usable_bytes: u64,
     /// The bytes that can be added without using the part that is kept for new data.
@@ -42,11 +47,11 @@ struct Fill {
 }
 
 impl Fill {
-    fn new(node: NodeId, stored_bytes: u64, space: DiskSpace) -> Self {
+    fn new(node: NodeId, stored_bytes: u64, volumes: u64, space: DiskSpace) -> Self {
         let usable_bytes = space.free_bytes + space.used_bytes.max(stored_bytes);
         let spare_bytes =
             if space.takes_objects { space.free_bytes.saturating_sub(space.total_bytes / KEPT_PART) } else { 0 };
-        Self { node, stored_bytes, usable_bytes: usable_bytes.max(1), spare_bytes }
+        Self { node, stored_bytes, volumes, usable_bytes: usable_bytes.max(1), spare_bytes }
     }
 
     /// Returns which part of the capacity the volumes take, in `UNITS`, after so many bytes were added or removed.
@@ -62,13 +67,21 @@ impl Fill {
     fn after_giving(self, other: Self, bytes: u64) -> (Self, Self) {
         let (stored_bytes, spare_bytes) = (other.stored_bytes + bytes, other.spare_bytes.saturating_sub(bytes));
         (
-            Self { stored_bytes: self.stored_bytes.saturating_sub(bytes), ..self },
-            Self { stored_bytes, spare_bytes, ..other },
+            Self {
+                stored_bytes: self.stored_bytes.saturating_sub(bytes),
+                volumes: self.volumes.saturating_sub(1),
+                ..self
+            },
+            Self { stored_bytes, volumes: other.volumes + 1, spare_bytes, ..other },
         )
     }
 
     fn is_emptier_than(&self, other: &Self) -> bool {
-        self.part() + other.part() / i128::from(GAP_PART) < other.part()
+        let is_less = |less: i128, more: i128| less + more / i128::from(GAP_PART) < more;
+        let scaled = |volumes: u64, usable_bytes: u64| i128::from(volumes) * i128::from(usable_bytes);
+        let has_fewer_volumes =
+            is_less(scaled(self.volumes, other.usable_bytes), scaled(other.volumes, self.usable_bytes));
+        is_less(self.part(), other.part()) && (has_fewer_volumes || other.part() - self.part() > TRIVIAL_UNITS)
     }
 
     /// Whether it is worth it to move so much to `other`, and this disk is still at least as full as that one afterwards.
@@ -103,7 +116,7 @@ pub fn balance(
         let held = volumes.iter().filter(|volume| volume.holders.contains(&fullest.node)).filter(is_free);
         let held: Vec<(u64, &VolumeRecord)> =
             held.filter_map(|volume| Some((*sizes.get(&volume.volume)?, volume))).collect();
-        let emptier = fills.iter().take_while(|other| other.is_emptier_than(&fullest));
+        let emptier = fills.iter().filter(|other| other.is_emptier_than(&fullest));
         let may_give_to_ssd = present.is_spared(fullest.node) || fullest.part() > GIVES_TO_SSD_UNITS;
         let emptier = emptier.filter(|other| may_give_to_ssd || !present.is_spared(other.node));
         let emptier = emptier.filter(|other| !busy.contains(&other.node));
@@ -155,14 +168,19 @@ impl Disks<'_> {
 
     /// Leaves out disks whose free space is not known.
     fn fills(&self, volumes: &[VolumeRecord], sizes: &BTreeMap<VolumeId, u64>) -> Vec<Fill> {
-        let mut stored: BTreeMap<NodeId, u64> = BTreeMap::new();
+        let mut stored: BTreeMap<NodeId, (u64, u64)> = BTreeMap::new();
         for volume in volumes {
             let bytes = sizes.get(&volume.volume).copied().unwrap_or(0);
-            volume.target.iter().for_each(|node| *stored.entry(*node).or_default() += bytes);
+            for node in &volume.target {
+                let (sum, count) = stored.entry(*node).or_default();
+                *sum += bytes;
+                *count += u64::from(bytes > 0);
+            }
         }
         let fill = |disk: &&DiskView| {
             let node = disk.node.node;
-            Some(Fill::new(node, stored.get(&node).copied().unwrap_or(0), disk.space?))
+            let (bytes, count) = stored.get(&node).copied().unwrap_or_default();
+            Some(Fill::new(node, bytes, count, disk.space?))
         };
         self.usable.iter().filter_map(fill).collect()
     }

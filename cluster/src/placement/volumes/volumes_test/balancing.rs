@@ -23,6 +23,18 @@ fn a_disk_that_is_added_takes_its_share_of_what_is_stored() {
 }
 
 #[test]
+fn a_difference_that_is_trivial_for_the_disks_moves_nothing() {
+    for (usable_bytes, is_moved) in [(16_000_000_000, false), (1_000_000_000, true)] {
+        let mut machines = Machines { code: Code::Copies, ..Machines::new(&[4]) };
+        machines.settle();
+        let is_large = |number: u64| machines.volumes[number as usize - 1].holders.contains(&NodeId(1));
+        let size = |number| if is_large(number) { 2_000_000 } else { 1_000_000 };
+        let bytes = Bytes::new(&machines, size, vec![usable_bytes; 4]);
+        assert_eq!(bytes.balance(&mut machines) > 0, is_moved, "{usable_bytes}");
+    }
+}
+
+#[test]
 fn a_machine_that_is_added_takes_its_share_of_what_is_stored() {
     let mut machines = Machines::new(&[1, 1, 1]);
     machines.settle();
