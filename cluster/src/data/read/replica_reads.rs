@@ -38,6 +38,9 @@ const PATIENCE_ROUND_TRIPS: u32 = 4;
 /// Maximum number of sources that are asked early at the same time. If everything is slow, more requests make it worse.
 const HEDGES_MAX: usize = 32;
 
+/// A first chunk below this size is a whole body, unless the operator has chosen smaller chunks.
+const SINGLE_READ_BYTES_MAX: u32 = 256 * 1024;
+
 /// Cheap to clone.
 #[derive(Clone)]
 pub struct ReplicaReads {
@@ -103,7 +106,9 @@ impl ReplicaReads {
         }
         let piece = ChunkPiece::of_range(chunk, range.clone());
         let mut attempts = inner.attempts(&set, |node| inner.chunk_at(node, chunk, range.clone(), piece.clone()));
-        inner.share_here(&mut attempts, chunk.blob());
+        // The pieces of a longer body stay on one disk, where they follow each other.
+        let is_single = chunk.number() == 0 && range == (0..part_bytes) && part_bytes < SINGLE_READ_BYTES_MAX;
+        inner.share_here(&mut attempts, chunk.blob(), is_single && inner.is_on_hard_disks(&set));
         match inner.first_good(&set, inner.slow_last(attempts)).await {
             Ok((bytes, from, faults)) => {
                 if from != inner.node {
@@ -144,10 +149,15 @@ impl ReplicaReads {
         if let Some(payload) = set.contains(inner.node).then(|| inner.metadata.cached_inline_payload(blob)).flatten() {
             return Ok(payload);
         }
-        let mut attempts = inner.attempts(&set, |node| inner.inline_at(node, blob));
+        let seeks = inner.chunks.rotates() || inner.is_on_hard_disks(&set);
+        let mut attempts = inner.attempts(&set, |node| {
+            let read = inner.inline_at(node, blob);
+            // Without its times, a disk would count as idle, and get a hedge for every read that queues at another one.
+            if seeks { inner.loads.timed(node, read) } else { read }
+        });
         // A payload never changes, so any replica that has it will do. Asking a neighbour pays only if it saves a seek.
-        if inner.chunks.rotates() {
-            inner.share_here(&mut attempts, blob);
+        if seeks {
+            inner.share_here(&mut attempts, blob, true);
         }
         match inner.first_good(&set, inner.slow_last(attempts)).await {
             Ok((payload, ..)) => Ok(payload),
@@ -170,11 +180,22 @@ impl Sources {
         attempts
     }
 
-    /// Reorders the first attempts, as far as they go to disks of this process.
-    fn share_here(&self, attempts: &mut [Attempt<Bytes>], blob: BlobId) {
-        let is_here = |attempt: &&Attempt<Bytes>| attempt.node == self.node || self.remote.is_neighbour(attempt.node);
+    /// Reorders the first attempts, as far as they go to disks of this process. `by_load`: a shorter queue counts more
+    /// than the disk that may have the blob in its cache.
+    fn share_here<T>(&self, attempts: &mut [Attempt<T>], blob: BlobId, by_load: bool) {
+        let is_here = |attempt: &&Attempt<T>| attempt.node == self.node || self.remote.is_neighbour(attempt.node);
         let here = attempts.iter().take_while(is_here).count();
         share_among_disks(&mut attempts[..here], blob);
+        if by_load && let Some(at) = self.loads.shorter_queue(attempts[..here].iter().map(|attempt| attempt.node)) {
+            attempts.swap(0, at);
+        }
+    }
+
+    /// SSDs are on record, but hard disks not always. So the other disks count as hard disks if this one is a hard disk,
+    /// too, or an SSD whose like would be on record.
+    fn is_on_hard_disks(&self, set: &ReplicaSet) -> bool {
+        let map = self.replicas.borrow();
+        (self.chunks.rotates() || map.is_ssd(self.node)) && !set.voters.iter().any(|node| map.is_ssd(*node))
     }
 
     async fn first_good<T>(

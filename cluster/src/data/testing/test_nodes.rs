@@ -23,6 +23,7 @@ use crate::data::{BlobQueues, DataNode, DataNodeOptions, DataOptions, RepairRate
 use crate::error::Result;
 use crate::id::{BlobId, GroupId, NodeId, OwnerKey, VolumeId};
 use crate::metadata::key::{OwnerSpace, Referent};
+use crate::metadata::membership::disk_kind::DiskKind;
 use crate::metadata::membership::partition_map::PartitionMap;
 use crate::metadata::object::command::NewContent;
 use crate::metadata::object::{Content, ReferenceRecord};
@@ -101,6 +102,12 @@ impl TestNodes {
     pub fn set_volume(&self, record: &VolumeRecord) {
         let map = ReplicaMap::clone(&self.replicas.borrow());
         self.replicas.send_replace(Arc::new(map.with_volumes([record])));
+    }
+
+    /// Puts this node on record as the only SSD, so that it takes the others for hard disks.
+    pub fn set_ssd(&self, id: u64) {
+        let map = ReplicaMap::clone(&self.replicas.borrow());
+        self.replicas.send_replace(Arc::new(map.with_disk_kinds([(NodeId(id), DiskKind::Ssd)].into_iter())));
     }
 
     pub fn tolerate(&self, failures: usize) {

@@ -18,6 +18,9 @@ const PATIENCE_MAX: Duration = Duration::from_secs(2);
 /// would count, which parity only slows down.
 const BUSY_READ: Duration = Duration::from_millis(30);
 
+/// Reads take so long on average only if many of them seek.
+const SEEKING_READ: Duration = Duration::from_millis(4);
+
 /// A disk that was overtaken is asked last for so long. One that stays slow then delays few reads.
 const LAGGING_FOR: Duration = Duration::from_secs(1);
 
@@ -49,6 +52,15 @@ impl Loads {
 
     pub fn pending(&self, node: NodeId) -> usize {
         self.0.lock().get(&node).map_or(0, |load| load.pending)
+    }
+
+    /// Returns the position of the node with the fewest pending reads, if the first one seeks and has at least two more.
+    pub fn shorter_queue(&self, mut nodes: impl Iterator<Item = NodeId>) -> Option<usize> {
+        let loads = self.0.lock();
+        let first = loads.get(&nodes.next()?).filter(|load| load.usual >= SEEKING_READ)?;
+        let queues = nodes.map(|node| loads.get(&node).map_or(0, |load| load.pending));
+        let (pending, at) = queues.zip(1_usize..).min()?;
+        (pending + 2 <= first.pending).then_some(at)
     }
 
     /// Notes that a node which was asked later answered first.
@@ -133,6 +145,21 @@ mod tests {
             seen.push(loads.is_busy(node));
         }
         assert_eq!(seen, [false, false, true, false]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_disk_that_seeks_is_left_for_a_shorter_queue() {
+        let loads = Loads::default();
+        let begin = |node: u64| {
+            let mut read = loads.timed(NodeId(node), std::future::pending::<()>());
+            assert!(read.as_mut().now_or_never().is_none());
+            read
+        };
+        let shorter = |nodes: &[u64]| loads.shorter_queue(nodes.iter().copied().map(NodeId));
+        let _reads = [1, 1, 2].map(begin);
+        assert_eq!(shorter(&[1, 2, 3]), None, "it may answer from memory");
+        loads.timed(NodeId(1), sleep(Duration::from_millis(40))).await;
+        assert_eq!([shorter(&[1, 2, 3]), shorter(&[1, 2]), shorter(&[1]), shorter(&[])], [Some(2), None, None, None]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -458,3 +458,28 @@ async fn small_objects_come_from_whoever_has_applied_them() {
     let gone = NewContent { content: Content::Inline { blob: BlobId::new(OWNER, 1, 1) }, ..content };
     assert_eq!(read_all(nodes.node(4), &gone).await, Err(ErrorKind::NotFound));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_small_object_is_not_read_twice_because_all_hard_disks_have_a_queue() {
+    let nodes = TestNodes::start(4, 3).await;
+    nodes.set_ssd(4);
+    let content = inline(&nodes, &[1, 2, 3]);
+    for id in 1..=3 {
+        let prompt = nodes.node(id).data.handlers(Handlers::new());
+        let late = move |from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
+            let answer = prompt.handle(from, Method::INLINE_READ, request);
+            Box::pin(sleep(Duration::from_millis(400)).then(|()| answer))
+        };
+        nodes.network.serve(NodeId(id), Handlers::new().with(Method::INLINE_READ, late));
+    }
+    // The first read shows that all are slow.
+    for expected in [3, 3 + 1] {
+        assert_eq!(read_all(nodes.node(4), &content).await, Ok(Bytes::from_static(b"small")));
+        assert_eq!(calls(&nodes, Method::INLINE_READ), expected);
+    }
+}
+
+fn calls(nodes: &TestNodes, method: Method) -> u64 {
+    let all = nodes.network.calls();
+    all.iter().filter(|((_, _, number), _)| *number == method.0).map(|(_, (calls, _))| *calls).sum()
+}
