@@ -1,7 +1,7 @@
 //! Chunk store: the bytes of objects in append-only extents, with an index in RocksDB (docs/internals/storage.md).
 //!
 //! Suggested reading order: the format on disk (`layout`), an open extent (`extent`) and its writer (`lane`), the
-//! position of each chunk (`index`), reads (`reader`), the start (`recovery`), and the background work
+//! position of each chunk (`index`), reads (`reader`, `prefetch`), the start (`recovery`), and the background work
 //! (`garbage_collector`, `holes`, `scrubber`, `background`). `store` combines all of it behind a blocking interface.
 
 mod audit;
@@ -14,6 +14,7 @@ mod index_store;
 mod lane;
 mod layout;
 mod open_files;
+mod prefetch;
 mod reader;
 mod recovery;
 mod scrubber;
@@ -30,6 +31,7 @@ use bytes::Bytes;
 use crate::chunk_store::background::Wake;
 use crate::chunk_store::index::Index;
 use crate::chunk_store::index_store::RocksIndexStore;
+use crate::chunk_store::prefetch::PrefetchQueue;
 use crate::chunk_store::reader::Caching;
 use crate::chunk_store::store::{Store, on_blocking_thread};
 use crate::disk::Health;
@@ -43,6 +45,7 @@ pub use background::RateLimit;
 pub(crate) use index::TABLE_FREED;
 pub use lane::Appended;
 pub use layout::{DiskId, PAYLOAD_BYTES_MAX};
+pub use prefetch::PREFETCH_CHUNKS_MAX;
 pub use reader::DamagedChunk;
 pub use recovery::Recovery;
 
@@ -59,6 +62,7 @@ pub struct ChunkStore {
     wake: Arc<Wake>,
     disk: Arc<Health>,
     rocks: Rocks,
+    prefetches: PrefetchQueue,
 }
 
 impl ChunkStore {
@@ -71,7 +75,8 @@ impl ChunkStore {
     ) -> Result<(Self, Recovery)> {
         let index_store = Arc::new(RocksIndexStore::new(rocks.clone()));
         let (store, recovery) = Store::open(options, environment, disk.poison().clone(), index_store)?;
-        Ok((Self { store: Arc::new(store), wake: Arc::default(), disk, rocks }, recovery))
+        let prefetches = PrefetchQueue::default();
+        Ok((Self { store: Arc::new(store), wake: Arc::default(), disk, rocks, prefetches }, recovery))
     }
 
     /// Deletes a damaged index, so that the next `open` rebuilds it from the extents alone. Freed chunks that are still

@@ -358,6 +358,7 @@ impl Starting {
             environment: Environment { clock: Arc::new(clock), ..environment.clone() },
             peers: parts.peers.clone(),
             replicas: replica_watch,
+            level: level.clone(),
             states: Arc::new(CurrentGroupStates::new(&parts)),
             queues,
             data: DataOptions {

@@ -121,6 +121,20 @@ pub fn read_read_answer(piece: &ChunkPiece, message: Payload, way: Way) -> Resul
     }
 }
 
+pub fn prefetch_request(blob: BlobId, chunks: &Range<u32>) -> Payload {
+    let mut request = Encoder::with_capacity(31);
+    request.u8(VERSION).raw(blob.as_bytes()).u32(chunks.start).u32(chunks.end);
+    vec![request.finish()]
+}
+
+pub fn read_prefetch_request(message: &Bytes) -> Result<(BlobId, Range<u32>)> {
+    let mut decoder = versioned(message)?;
+    let blob = BlobId::from_bytes(decoder.array()?);
+    let (start, end) = (decoder.u32()?, decoder.u32()?);
+    decoder.finish()?;
+    Ok((blob, start..end))
+}
+
 pub fn free_request(blobs: &[BlobId]) -> Payload {
     let mut request = Encoder::with_capacity(1 + blobs.len() * BlobId::BYTES);
     request.u8(VERSION);
@@ -255,6 +269,10 @@ mod tests {
         check(
             &read_answer(&ChunkPiece::of_range(chunk, 3..8), bytes.clone(), Way::Network),
             expect!["01c41328606368756e6b"],
+        );
+        check(
+            &prefetch_request(blob(), &(3..8)),
+            expect!["01000000000000112200000000334400000000000055660000000300000008"],
         );
         check(&inline_request(blob()), expect!["0100000000000011220000000033440000000000005566"]);
         check(&inline_answer(blob(), bytes), expect!["0167ddfa606368756e6b"]);

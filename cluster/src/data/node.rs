@@ -37,6 +37,7 @@ use crate::data::write::intakes::Intakes;
 use crate::data::write::open_blobs::OpenBlobs;
 use crate::data::write::open_blobs::ReceivedBlobs;
 use crate::data::write::{Destination, DestinationParts};
+use crate::format_level::FormatLevel;
 use crate::id::NodeId;
 use crate::peer::{Handlers, Method, Peers};
 
@@ -50,6 +51,7 @@ pub struct DataNodeOptions {
     pub environment: Environment,
     pub peers: Peers,
     pub replicas: ReplicaMapWatch,
+    pub level: FormatLevel,
     pub states: Arc<dyn GroupStates>,
     /// Filled by `apply`.
     pub queues: BlobQueues,
@@ -117,6 +119,7 @@ impl DataNode {
             metadata: metadata.clone(),
             remote: remote.clone(),
             replicas: replicas.clone(),
+            level: options.level,
             repairs: queues.repairs.clone(),
             counters: counters.clone(),
         });

@@ -5,6 +5,7 @@
 pub(crate) mod hedging;
 pub(crate) mod readers;
 pub(crate) mod replica_reads;
+mod runs;
 pub(crate) mod shards;
 
 use std::collections::VecDeque;
@@ -19,6 +20,7 @@ use onggi_storage_engine::env::{BUFFER_BYTES, spawn};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::data::read::replica_reads::{ReplicaReads, RowSources};
+use crate::data::read::runs::Runs;
 use crate::data::replica_map::ReplicaSet;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, ChunkId};
@@ -48,23 +50,36 @@ const LARGE_PIECES_RESERVED: usize = 8;
 /// The kernel does not read ahead of direct reads, and a disk needs several at once to reach its speed.
 const PIECES_AHEAD_MIN: usize = 3;
 
-/// The permits for large pieces. Cheap to clone.
+/// Runs of single hard disks for all readers together: 512 MiB of page caches, which the kernel can take back.
+const RUNS_MAX: usize = 64;
+
+/// The permits for large pieces and for runs. Cheap to clone.
 #[derive(Clone)]
-pub struct ReadBudget(Arc<Semaphore>);
+pub struct ReadBudget {
+    pieces: Arc<Semaphore>,
+    runs: Arc<Semaphore>,
+}
 
 impl ReadBudget {
     pub fn new() -> Self {
-        Self(Arc::new(Semaphore::new(LARGE_PIECES_MAX)))
+        Self { pieces: Arc::new(Semaphore::new(LARGE_PIECES_MAX)), runs: Arc::new(Semaphore::new(RUNS_MAX)) }
     }
 
     fn try_pieces(&self, pieces: usize) -> Option<OwnedSemaphorePermit> {
-        self.0.clone().try_acquire_many_owned(pieces as u32).ok()
+        self.pieces.clone().try_acquire_many_owned(pieces as u32).ok()
     }
 
     /// Returns permits for pieces that a reader can do without.
     fn try_more_pieces(&self, pieces: usize) -> Option<OwnedSemaphorePermit> {
-        let is_spare = self.0.available_permits() >= pieces + LARGE_PIECES_RESERVED;
-        is_spare.then(|| self.try_pieces(pieces)).flatten()
+        self.has_spare_pieces(pieces).then(|| self.try_pieces(pieces)).flatten()
+    }
+
+    fn has_spare_pieces(&self, pieces: usize) -> bool {
+        self.pieces.available_permits() >= pieces + LARGE_PIECES_RESERVED
+    }
+
+    fn try_run(&self, disks: u32) -> Option<OwnedSemaphorePermit> {
+        self.runs.clone().try_acquire_many_owned(disks).ok()
     }
 }
 
@@ -91,12 +106,15 @@ pub(super) fn read(
         }
         Content::Blob { chunk_bytes: 0, .. } => failed(ErrorKind::Corrupt, "a blob with chunks of 0 bytes".into()),
         Content::Blob { blob, chunk_bytes } => {
+            let (set, chunks) = (replicas.set_of(*blob), whole_chunks(bytes, u64::from(*chunk_bytes), &range));
+            let runs = set.as_ref().and_then(|set| Runs::new(replicas, budget, set, *blob, *chunk_bytes, chunks));
             let read = BlobRead {
                 replicas: replicas.clone(),
                 budget: budget.clone(),
                 blob: *blob,
                 chunk_bytes: u64::from(*chunk_bytes),
-                set: replicas.set_of(*blob),
+                set,
+                runs,
                 bytes,
                 next: range.start,
                 end: range.end,
@@ -106,6 +124,12 @@ pub(super) fn read(
             Box::pin(stream::unfold(read, BlobRead::next_piece))
         }
     }
+}
+
+/// Returns the chunks that lie completely in `range`.
+fn whole_chunks(bytes: u64, chunk_bytes: u64, range: &Range<u64>) -> Range<u32> {
+    let end = if range.end == bytes { bytes.div_ceil(chunk_bytes) } else { range.end / chunk_bytes };
+    range.start.div_ceil(chunk_bytes) as u32..end as u32
 }
 
 pub(super) fn failed<T: Send + 'static>(kind: ErrorKind, context: String) -> BoxStream<'static, Result<T>> {
@@ -128,6 +152,8 @@ struct BlobRead {
     chunk_bytes: u64,
     /// The replicas at the start. They only decide the sizes of pieces, because the volume may be recoded meanwhile.
     set: Option<Arc<ReplicaSet>>,
+    /// Only on hard disks.
+    runs: Option<Runs>,
     /// Size of the whole blob.
     bytes: u64,
     next: u64,
@@ -148,7 +174,16 @@ impl BlobRead {
     async fn next_piece(mut self) -> Option<(Result<Piece>, Self)> {
         // Cached pieces never wait, so other tasks would get no turn.
         tokio::task::coop::consume_budget().await;
-        while self.next < self.end && self.started.len() <= self.pieces_ahead() && self.start_next() {}
+        while self.next < self.end && self.started.len() <= self.pieces_ahead() {
+            let (chunk, may_wait) = ((self.next / self.chunk_bytes) as u32, self.started.is_empty());
+            let is_due = match &mut self.runs {
+                Some(runs) => runs.reach(chunk, may_wait).await,
+                None => true,
+            };
+            if !is_due || !self.start_next() {
+                break;
+            }
+        }
         let result = self.started.pop_front()?.finish().await;
         if result.is_err() {
             // The stream ends after an error.

@@ -3,6 +3,7 @@
 //! Does not own: connections (`peer`), and which node to ask.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -105,6 +106,12 @@ impl RemoteChunks {
         let request = message::read_request(piece);
         let answer = self.peers.call_for_pieces(node, Method::CHUNK_READ, request, READ_LIMIT).await?;
         message::read_read_answer(piece, answer, self.peers.way_to(node))
+    }
+
+    /// Lets a hard disk read these chunks into its page cache. Needs format level 3.
+    pub async fn prefetch(&self, node: NodeId, blob: BlobId, chunks: Range<u32>) -> Result<()> {
+        let request = message::prefetch_request(blob, &chunks);
+        self.peers.call(node, Method::CHUNK_PREFETCH, request, READ_LIMIT).await.map(drop)
     }
 
     /// Returns verified bytes.

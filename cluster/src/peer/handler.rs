@@ -168,6 +168,7 @@ methods! {
     CHUNK_SYNC = 49 Bulk,
     CHUNK_READ = 50 Bulk,
     INLINE_READ = 51 Bulk,
+    CHUNK_PREFETCH = 110 Bulk,
     BLOB_MISSING = 52 Bulk,
     BLOB_REFERENCES = 53 Bulk,
     BLOB_FREE = 54 Bulk,

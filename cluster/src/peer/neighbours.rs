@@ -50,8 +50,8 @@ impl Transport for Neighbours {
         // The call is handed over before this returns, so that calls stay in order. It runs in a task, because handlers
         // must not be dropped.
         let mut handled = server.handlers.handle_pieces(Caller::Node(self.mesh.inner.node), method, payload);
-        // Cached bytes are best read by the thread that sends them.
-        if (method == Method::CHUNK_READ || method == Method::INLINE_READ)
+        // Cached bytes are best read by the thread that sends them, and runs must reach the disk in their order.
+        if matches!(method, Method::CHUNK_READ | Method::INLINE_READ | Method::CHUNK_PREFETCH)
             && let Some(answer) = handled.as_mut().now_or_never()
         {
             return ready(answer.map_err(|error| named(error.kind(), &error.to_string()))).boxed();

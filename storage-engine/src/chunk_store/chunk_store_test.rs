@@ -22,7 +22,12 @@ fn rocks(directory: &Path) -> Rocks {
 }
 
 fn open(directory: &Path, rocks: Rocks) -> (ChunkStore, super::Recovery) {
+    open_on(directory, rocks, false)
+}
+
+fn open_on(directory: &Path, rocks: Rocks, rotates: bool) -> (ChunkStore, super::Recovery) {
     let mut options = ChunkStoreOptions::new(directory.join("extents"), DISK);
+    options.rotates = rotates;
     options.reserve_bytes = 0;
     options.extent_bytes_max = 8 << 20;
     options.preallocation_bytes = 1 << 20;
@@ -236,4 +241,38 @@ async fn direct_reads_return_any_range_and_find_damage_in_its_blocks() {
     }
     assert_eq!(direct(1 << 20..1_500_000).map(drop), Err(ErrorKind::Corrupt));
     assert!(direct(0..1 << 20) == Ok(body.slice(..1 << 20)));
+}
+
+#[tokio::test]
+async fn a_hard_disk_prefetches_the_chunks_of_a_run_and_no_others() {
+    let directory = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).expect("directory");
+    let (store, _) = open_on(directory.path(), rocks(directory.path()), true);
+    for number in 0..4 {
+        let one = store.append(blob(1).chunk(number), vec![vec![7; 1_500_000].into()]).await.expect("append");
+        store.sync(&[one]).await.expect("sync");
+    }
+    let cached = || [0, 1, 2, 3].map(|number| store.store.seems_cached(blob(1).chunk(number)));
+    let written = cached();
+    let forget = || {
+        for extent in std::fs::read_dir(directory.path().join("extents")).expect("lists") {
+            let file = std::fs::File::open(extent.expect("lists").path()).expect("opens");
+            rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).expect("forgets");
+        }
+    };
+    forget();
+    if written != [true; 4] || cached() != [false; 4] {
+        println!("NOT TESTED: the file system does not forget, or does not say what is cached");
+        return;
+    }
+    store.prefetch(blob(1), 1..3).await;
+    // A disk may end its requests in any order.
+    for _ in 0..1000 {
+        if cached()[1..3] == [true; 2] {
+            break;
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    assert_eq!(cached(), [false, true, true, false]);
+    store.prefetch(blob(2), 0..u32::MAX).await;
+    assert_eq!(store.damaged(), [], "chunks that do not exist are no damage");
 }

@@ -63,22 +63,22 @@ struct Reads {
     kept_time: Duration,
     /// When the disk was last found slow, by the wall clock, which may be set back.
     slow_at_ms: Option<u64>,
-}
-
-impl Default for RecentReads {
-    fn default() -> Self {
-        let counts = vec![(0, 0); 2 * RECENT_READS_MAX];
-        Self(Mutex::new(Reads { counts, direct_time: Duration::ZERO, kept_time: Duration::ZERO, slow_at_ms: None }))
-    }
+    /// A hard disk is always slow, and a direct read would miss what was prefetched.
+    rotates: bool,
 }
 
 impl RecentReads {
+    pub fn new(rotates: bool) -> Self {
+        let (counts, direct_time, kept_time) = (vec![(0, 0); 2 * RECENT_READS_MAX], Duration::ZERO, Duration::ZERO);
+        Self(Mutex::new(Reads { counts, direct_time, kept_time, slow_at_ms: None, rotates }))
+    }
+
     /// Small ranges, the first chunk of a body, and everything from a slow disk are cached at once. Any other range is cached
     /// when it is read often.
     pub fn note(&self, chunk: ChunkId, range: &Range<u32>, now_ms: u64) -> Caching {
         let (slot, tag) = slot_of(chunk, range.start);
         let mut reads = lock(&self.0);
-        let is_slow = reads.slow_at_ms.is_some_and(|at_ms| now_ms.abs_diff(at_ms) < SLOW_FOR_MS);
+        let is_slow = reads.rotates || reads.slow_at_ms.is_some_and(|at_ms| now_ms.abs_diff(at_ms) < SLOW_FOR_MS);
         let is_kept = chunk.number() == 0 || range.len() < DIRECT_READ_BYTES_MIN || is_slow;
         let least = if is_kept { DIRECT_READS_MAX } else { 0 };
         let slot = &mut reads.counts[slot];
@@ -345,7 +345,7 @@ mod tests {
 
     #[test]
     fn a_large_body_is_cached_when_it_is_read_often() {
-        let (reads, now) = (RecentReads::default(), 1_790_000_000_000);
+        let (reads, now) = (RecentReads::new(false), 1_790_000_000_000);
         let thrice = |number, range: &Range<u32>| [(); 3].map(|()| reads.note(chunk(number), range, now));
         assert_eq!(thrice(0, &PIECE), [Keep, Only, Only], "the first chunk");
         assert_eq!(thrice(2, &(0..4096)), [Keep, Only, Only], "a small range");
@@ -359,7 +359,7 @@ mod tests {
 
     #[test]
     fn a_disk_is_busy_while_most_large_reads_wait() {
-        let reads = RecentReads::default();
+        let reads = RecentReads::new(false);
         let after = |(count, took)| {
             (0..count).for_each(|_| reads.note_kept(took));
             reads.is_busy()
@@ -370,7 +370,7 @@ mod tests {
 
     #[test]
     fn a_slow_disk_is_read_through_the_cache_for_a_while() {
-        let (reads, now) = (RecentReads::default(), 1_790_000_000_000);
+        let (reads, now) = (RecentReads::new(false), 1_790_000_000_000);
         let time = |count, took| (0..count).for_each(|_| reads.note_direct(took, now));
         time(100, SLOW_READ / 4);
         time(1, 4 * SLOW_READ);
@@ -381,5 +381,6 @@ mod tests {
             [Keep, Keep, Only]
         );
         assert_eq!([2, 3].map(|number| reads.note(chunk(number), &PIECE, now + 2 * SLOW_FOR_MS)), [Only, Bypass]);
+        assert_eq!(RecentReads::new(true).note(chunk(1), &PIECE, now), Keep, "a hard disk is not timed first");
     }
 }

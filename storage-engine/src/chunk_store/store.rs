@@ -57,7 +57,7 @@ impl Store {
             next_extent: AtomicU64::new(next_extent.0),
             counters: Counters::default(),
             quarantine: Quarantine::default(),
-            recent_reads: RecentReads::default(),
+            recent_reads: RecentReads::new(options.rotates),
             runs: options.rotates.then(|| Arc::new(Runs::new(options.early_sync_bytes.div_ceil(2)))),
             scrub: Mutex::default(),
             options,

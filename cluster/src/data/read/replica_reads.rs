@@ -5,6 +5,7 @@
 //! Invariant: a replica without the data never proves that it was deleted, while other replicas were not asked.
 
 mod loads;
+mod prefetch;
 mod recent_shards;
 mod shard_reads;
 
@@ -29,6 +30,7 @@ use crate::data::remote_chunks::RemoteChunks;
 use crate::data::repair::RepairQueue;
 use crate::data::replica_map::{ReplicaMapWatch, ReplicaSet};
 use crate::error::{Error, ErrorKind, Result};
+use crate::format_level::FormatLevel;
 use crate::id::{BlobId, ChunkId, NodeId};
 
 /// A read that takes longer than this, and than so many round trips, is slow.
@@ -53,6 +55,7 @@ struct Sources {
     metadata: MetadataStore,
     remote: RemoteChunks,
     replicas: ReplicaMapWatch,
+    level: FormatLevel,
     repairs: RepairQueue,
     counters: Arc<Counters>,
     hedges: Semaphore,
@@ -66,15 +69,17 @@ pub struct ReplicaReadsOptions {
     pub metadata: MetadataStore,
     pub remote: RemoteChunks,
     pub replicas: ReplicaMapWatch,
+    pub level: FormatLevel,
     pub repairs: RepairQueue,
     pub counters: Arc<Counters>,
 }
 
 impl ReplicaReads {
     pub fn new(options: ReplicaReadsOptions) -> Self {
-        let ReplicaReadsOptions { node, chunks, metadata, remote, replicas, repairs, counters } = options;
+        let ReplicaReadsOptions { node, chunks, metadata, remote, replicas, level, repairs, counters } = options;
         let (hedges, loads, recent) = (Semaphore::new(HEDGES_MAX), Loads::default(), RecentShards::default());
-        let sources = Sources { node, chunks, metadata, remote, replicas, repairs, counters, hedges, loads, recent };
+        let sources =
+            Sources { node, chunks, metadata, remote, replicas, level, repairs, counters, hedges, loads, recent };
         Self { inner: Arc::new(sources) }
     }
 

@@ -21,6 +21,7 @@ use crate::data::garbage::SweepOptions;
 use crate::data::replica_map::{Holder, ReplicaMap, ReplicaSet};
 use crate::data::{BlobQueues, DataNode, DataNodeOptions, DataOptions, RepairRate};
 use crate::error::Result;
+use crate::format_level::FormatLevel;
 use crate::id::{BlobId, GroupId, NodeId, OwnerKey, VolumeId};
 use crate::metadata::key::{OwnerSpace, Referent};
 use crate::metadata::membership::disk_kind::DiskKind;
@@ -150,6 +151,8 @@ impl TestNodes {
             cut_off: Arc::default(),
             installing: Arc::default(),
         };
+        let level = FormatLevel::default();
+        level.heard(level.newest()).expect("is known");
         let data = DataNode::new(DataNodeOptions {
             node: id,
             device: None,
@@ -159,6 +162,7 @@ impl TestNodes {
             environment,
             peers: peers.clone(),
             replicas: self.replicas.subscribe(),
+            level,
             states: Arc::new(replica.clone()),
             queues,
             data: DataOptions {

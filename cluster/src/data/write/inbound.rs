@@ -69,6 +69,7 @@ impl Inbound {
             .with(Method::DISK_INTAKE, self.inner.intakes.handler())
             .with(Method::CHUNK_SYNC, self.serve(|inner, request| Box::pin(inner.sync(request))))
             .with(Method::CHUNK_READ, self.serve_in_pieces(|inner, way, request| Box::pin(inner.read(way, request))))
+            .with(Method::CHUNK_PREFETCH, self.serve(|inner, request| Box::pin(inner.prefetch(request))))
             .with(Method::INLINE_READ, self.serve(|inner, request| Box::pin(inner.read_inline(request))))
             .with(Method::BLOB_LACKS, self.serve(|inner, request| Box::pin(inner.note_lack(request))))
             .with(Method::BLOB_FREE, self.serve(|inner, request| Box::pin(inner.free(request))))
@@ -162,6 +163,12 @@ impl InboundParts {
             None => self.chunks.read_from(piece.chunk, piece.start).await?,
         };
         Ok(message::read_answer(&piece, bytes, way))
+    }
+
+    async fn prefetch(self: Arc<Self>, request: Bytes) -> Result<Payload> {
+        let (blob, chunks) = message::read_prefetch_request(&request)?;
+        self.chunks.prefetch(blob, chunks).await;
+        Ok(Vec::new())
     }
 
     async fn read_inline(self: Arc<Self>, request: Bytes) -> Result<Payload> {

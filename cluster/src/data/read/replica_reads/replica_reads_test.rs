@@ -1,5 +1,6 @@
 //! Reads return the right data as long as one replica has it, and never wrong data. A damaged local copy is repaired.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
@@ -9,14 +10,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use futures::{FutureExt, StreamExt, TryStreamExt};
+use onggi_storage_engine::chunk_store::PREFETCH_CHUNKS_MAX;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::data::erasure;
 use crate::data::read::replica_reads::recent_shards::REMEMBERED_FOR;
 use crate::data::testing::test_nodes::{CHUNK_BYTES, OWNER, TestNode, TestNodes, body, layout_of};
-use crate::error::{ErrorKind, Result};
-use crate::id::{BlobId, NodeId, VolumeId};
+use crate::data::{chunk_message, erasure};
+use crate::error::{Error, ErrorKind, Result};
+use crate::id::{BlobId, ChunkId, NodeId, VolumeId};
 use crate::metadata::object::Content;
 use crate::metadata::object::command::NewContent;
 use crate::peer::{Caller, Handlers, Method, Payload};
@@ -482,4 +484,57 @@ async fn a_small_object_is_not_read_twice_because_all_hard_disks_have_a_queue() 
 fn calls(nodes: &TestNodes, method: Method) -> u64 {
     let all = nodes.network.calls();
     all.iter().filter(|((_, _, number), _)| *number == method.0).map(|(_, (calls, _))| *calls).sum()
+}
+
+/// The shards that the nodes have prefetched.
+type Prefetched = Arc<parking_lot::Mutex<BTreeSet<ChunkId>>>;
+
+/// Lets a node take so long for each run, and refuse to read what it has not prefetched.
+fn prefetch_first(nodes: &TestNodes, id: u64, each: Duration, prefetched: &Prefetched) {
+    let (prompt, noted, cached) =
+        (nodes.node(id).data.handlers(Handlers::new()), prefetched.clone(), prefetched.clone());
+    let prefetch = move |_: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
+        let ((blob, chunks), noted) = (chunk_message::read_prefetch_request(&request).expect("decodes"), noted.clone());
+        Box::pin(async move {
+            sleep(each).await;
+            noted.lock().extend(chunks.map(|number| blob.chunk(number)));
+            Ok(Vec::new())
+        })
+    };
+    let read = move |from: Caller, request: Bytes| -> BoxFuture<'static, Result<Payload>> {
+        let chunk = chunk_message::read_read_request(&request).expect("decodes").chunk;
+        if !cached.lock().contains(&chunk) {
+            return Box::pin(std::future::ready(Err(Error::new(ErrorKind::Internal, "it was not prefetched"))));
+        }
+        prompt.handle(from, Method::CHUNK_READ, request)
+    };
+    let handlers = Handlers::new().with(Method::CHUNK_PREFETCH, prefetch).with(Method::CHUNK_READ, read);
+    nodes.network.serve(NodeId(id), handlers);
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_hard_disks_read_runs_and_each_shard_is_read_where_it_was_prefetched() {
+    let nodes = TestNodes::start(6, 3).await;
+    timed_read(&nodes, 6, &unread(&nodes).await).await;
+    assert_eq!(calls(&nodes, Method::CHUNK_PREFETCH), 0, "these are no hard disks");
+
+    nodes.set_ssd(6);
+    let (stored, prefetched) = (unread(&nodes).await, Prefetched::default());
+    (1..=5).for_each(|id| prefetch_first(&nodes, id, BUSY, &prefetched));
+    let (before, shards) = (calls(&nodes, Method::CHUNK_READ), 3 * u64::from(BUSY_CHUNKS));
+    let by_shard = reads_by_shard(&nodes, &stored).await;
+    assert!(by_shard.iter().all(|reads| *reads > 0), "{by_shard:?}");
+    assert_eq!([calls(&nodes, Method::CHUNK_READ) - before, prefetched.lock().len() as u64], [shards; 2]);
+    assert_eq!(calls(&nodes, Method::CHUNK_PREFETCH), 3 * u64::from(BUSY_CHUNKS.div_ceil(PREFETCH_CHUNKS_MAX)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_that_never_ends_does_not_stop_a_download() {
+    let nodes = TestNodes::start(6, 3).await;
+    nodes.set_ssd(6);
+    let stored = unread(&nodes).await;
+    let never = |_: Caller, _: Bytes| -> BoxFuture<'static, Result<Payload>> { Box::pin(std::future::pending()) };
+    nodes.network.serve(NodeId(2), Handlers::new().with(Method::CHUNK_PREFETCH, never).with(Method::CHUNK_READ, never));
+    let (_, time) = timed_read(&nodes, 6, &stored).await;
+    assert!(time < Duration::from_secs(3), "{time:?} on the paused clock");
 }

@@ -36,7 +36,7 @@ impl Columns {
 pub struct RowSources {
     pub set: Arc<ReplicaSet>,
     places: Vec<(NodeId, u8)>,
-    /// A node with a data shard is down or slow, and not just busy.
+    /// A node with a data shard is down or slow, and not just busy, or it would seek for what parity has in memory.
     pub lacks_data: bool,
 }
 
@@ -62,19 +62,33 @@ impl Sources {
     pub(super) fn row_sources(&self, set: Arc<ReplicaSet>, chunk: ChunkId) -> Option<RowSources> {
         let data = || set.voters.iter().take(set.data_shards.into());
         let lacks_data = data().any(|node| !self.is_fast(*node));
-        let recent = self.recent.of(chunk);
-        let is_uncached = |shard: u8| recent.is_some_and(|recent| !recent.contains(shard));
-        if !lacks_data && !(0..set.data_shards).any(is_uncached) && !data().any(|node| self.loads.is_busy(*node)) {
+        let (recent, seeks) = (self.recent.of(chunk), self.is_on_hard_disks(&set));
+        let has_parity_cached = recent.is_some_and(|recent| !(0..set.data_shards).all(|shard| recent.contains(shard)));
+        let is_busy = |node: NodeId| self.loads.is_busy(node) || (seeks && self.loads.pending(node) > 0);
+        if !lacks_data && !has_parity_cached && !data().any(|node| is_busy(*node)) {
             return None;
         }
+        // To compute with parity takes much less time than one seek.
+        let places = self.ranked_places(&set, recent, usize::from(!seeks));
+        Some(RowSources { set, places, lacks_data: lacks_data || (seeks && has_parity_cached) })
+    }
+
+    /// Returns the nodes and their shards, the best first. `recent`: the shards that are probably cached. The first parity
+    /// is read if that saves waiting for more than `parity_cost` reads. The second one costs twice as much.
+    pub(super) fn ranked_places(
+        &self,
+        set: &ReplicaSet,
+        recent: Option<ShardSet>,
+        parity_cost: usize,
+    ) -> Vec<(NodeId, u8)> {
+        let is_uncached = |shard: u8| recent.is_some_and(|recent| !recent.contains(shard));
         let mut places: Vec<(NodeId, u8)> = set.voters.iter().copied().zip(0..).collect();
-        // Parity has to be computed with, the second one longer: it is read if that saves waiting for one or two reads more.
-        let cost = |shard: u8| usize::from((shard + 1).saturating_sub(set.data_shards));
+        let cost = |shard: u8| parity_cost * usize::from((shard + 1).saturating_sub(set.data_shards));
         places.sort_by_cached_key(|(node, shard)| {
             let wait = self.loads.pending(*node) + cost(*shard);
             (!self.is_up(*node), self.remote.is_slow(*node), self.loads.is_lagging(*node), is_uncached(*shard), wait)
         });
-        Some(RowSources { set, places, lacks_data })
+        places
     }
 
     /// Returns the same range of all data shards of a chunk.

@@ -1,0 +1,77 @@
+//! Lets hard disks read a run of chunks into their page caches.
+//! Owns: which disks get a run, and how long a reader waits for them.
+//! Does not own: the size of a run and when it is due (`runs`), and errors, which the reads report.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use futures::future::{BoxFuture, join_all};
+use onggi_storage_engine::format::Level;
+use tokio::time::timeout;
+
+use super::recent_shards::ShardSet;
+use super::{ReplicaReads, Sources};
+use crate::data::replica_map::ReplicaSet;
+use crate::error::Result;
+use crate::id::{BlobId, NodeId};
+
+const LEVEL: Level = Level(3);
+
+/// A disk that works reads a full queue of runs in this time. After it, hedged reads take over.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// More reads than a disk ever has pending.
+const PARITY_LAST: usize = 1 << 16;
+
+impl ReplicaReads {
+    pub fn can_prefetch(&self, set: &ReplicaSet) -> bool {
+        self.inner.is_on_hard_disks(set) && self.inner.level.now() >= LEVEL
+    }
+
+    /// Returns when the disks from which these chunks will be read have them in memory, or have taken too long.
+    /// `shares_with_parity`: a disk with parity takes the place of a busier one, and not only of one that is down or slow.
+    pub async fn prefetch(&self, blob: BlobId, chunks: Range<u32>, shares_with_parity: bool) {
+        let (inner, Some(set)) = (&self.inner, self.set_of(blob)) else { return };
+        if set.data_shards == 0 {
+            let mut attempts = inner.attempts(&set, |node| inner.prefetch_at(node, blob, chunks.clone()));
+            inner.share_here(&mut attempts, blob, false);
+            let first = inner.slow_last(attempts).into_iter().next();
+            if let Some(first) = first {
+                let _ = first.work.await;
+            }
+            return;
+        }
+        let recent = inner.recent.of(blob.chunk(chunks.start));
+        let mut places = inner.ranked_places(&set, recent, if shares_with_parity { 0 } else { PARITY_LAST });
+        places.truncate(set.data_shards.into());
+        // The reads then take the same shards.
+        let shards = ShardSet::of(places.iter().map(|(_, shard)| *shard));
+        for number in chunks.clone() {
+            inner.recent.note(blob.chunk(number), shards);
+        }
+        let mut prefetches = Vec::with_capacity(places.len());
+        for (node, shard) in places {
+            prefetches.push(inner.prefetch_at(node, blob.shard(set.shard_number(shard)), chunks.clone()));
+        }
+        join_all(prefetches).await;
+    }
+}
+
+impl Sources {
+    /// `part`: the blob as this node stores it.
+    fn prefetch_at(&self, node: NodeId, part: BlobId, chunks: Range<u32>) -> BoxFuture<'static, Result<()>> {
+        let here = (node == self.node).then(|| self.chunks.clone());
+        let (remote, loads) = (self.remote.clone(), self.loads.clone());
+        let prefetch = async move {
+            let Some(store) = here else { return remote.prefetch(node, part, chunks).await };
+            store.prefetch(part, chunks).await;
+            Ok(())
+        };
+        self.loads.timed(node, async move {
+            timeout(WAIT_MAX, prefetch).await.unwrap_or_else(|_elapsed| {
+                loads.note_overtaken(node);
+                Ok(())
+            })
+        })
+    }
+}

@@ -1,0 +1,91 @@
+//! Prefetch: reads a run of chunks from a hard disk into the page cache, with one seek.
+//! Owns: the order of the runs, and how many may wait.
+//! Does not own: verification and errors. The reads that follow find whatever is wrong.
+//! Invariant: the disk has one run at a time, so runs do not cut into each other, and other calls wait for only one.
+
+use std::io::IoSliceMut;
+use std::ops::Range;
+use std::sync::Arc;
+
+use tokio::sync::{Mutex, Semaphore};
+
+use crate::chunk_store::ChunkStore;
+use crate::chunk_store::store::{Store, on_blocking_thread};
+use crate::env::DiskFile;
+use crate::id::{BlobId, ChunkId};
+
+/// Bodies that were written at the same time may alternate on the disk, and each chunk then costs a seek.
+pub const PREFETCH_CHUNKS_MAX: u32 = 8;
+
+/// Runs that wait or are being read. A disk needs about half a second for them.
+const RUNS_MAX: usize = 8;
+
+/// The kernel cuts each hint to the largest request of the device, which is usually between these sizes.
+const HINT_BYTES_MAX: u64 = 1 << 20;
+const HINT_BYTES_MIN: usize = 128 << 10;
+
+/// Cheap to clone; all clones are one queue.
+#[derive(Clone)]
+pub struct PrefetchQueue {
+    runs: Arc<Semaphore>,
+    turn: Arc<Mutex<()>>,
+}
+
+impl Default for PrefetchQueue {
+    fn default() -> Self {
+        Self { runs: Arc::new(Semaphore::new(RUNS_MAX)), turn: Arc::default() }
+    }
+}
+
+impl ChunkStore {
+    /// Returns when these chunks are in the page cache, or at once if this is no hard disk or too many runs wait.
+    pub async fn prefetch(&self, blob: BlobId, chunks: Range<u32>) {
+        if !self.rotates() {
+            return;
+        }
+        let chunks = chunks.take(PREFETCH_CHUNKS_MAX as usize).map(|number| blob.chunk(number));
+        let uncached: Vec<ChunkId> = chunks.filter(|chunk| !self.store.seems_cached(*chunk)).collect();
+        if uncached.is_empty() {
+            return;
+        }
+        let Ok(run) = self.prefetches.runs.clone().try_acquire_owned() else { return };
+        let turn = self.prefetches.turn.clone().lock_owned().await;
+        let store = self.store.clone();
+        // The thread keeps the turn, so that a disk that hangs holds only one thread.
+        on_blocking_thread(move || {
+            store.prefetch(&uncached);
+            drop((turn, run));
+        })
+        .await;
+    }
+}
+
+impl Store {
+    /// Does not block. Tries a byte in the middle, because neighbours share the first and the last page.
+    pub fn seems_cached(&self, chunk: ChunkId) -> bool {
+        let Some(place) = self.index.find_in_memory(chunk) else { return false };
+        let Some(file) = self.files.get_if_open(place.extent) else { return false };
+        let mut byte = [0_u8];
+        file.read_cached_at(&mut [IoSliceMut::new(&mut byte)], place.offset + u64::from(place.payload_bytes / 2))
+    }
+
+    fn prefetch(&self, chunks: &[ChunkId]) {
+        let asking = self.poison.reading();
+        // A lookup may seek, so all of them come first.
+        let places = chunks.iter().filter_map(|chunk| self.index.find(*chunk).ok().flatten());
+        let frames: Vec<(Arc<dyn DiskFile>, Range<u64>)> =
+            places.filter_map(|place| Some((self.files.get(place.extent).ok()?, place.offset..place.end()))).collect();
+        for (file, frame) in &frames {
+            // Requests are as large as the device allows. A hint for bytes that are on their way does nothing.
+            for start in frame.clone().step_by(HINT_BYTES_MIN) {
+                let end = frame.start + (start - frame.start + 1).next_multiple_of(HINT_BYTES_MAX);
+                file.prefetch(start, (end.min(frame.end) - start) as usize);
+            }
+        }
+        drop(asking);
+        for (file, frame) in &frames {
+            let _reading = self.poison.reading();
+            let _ = file.read_at(&mut [0], frame.end - 1);
+        }
+    }
+}
