@@ -51,7 +51,8 @@ const CATCH_UP: u64 = 4;
 const SCRUB_TICK: Duration = Duration::from_secs(60);
 
 /// A scrub is so many times slower while repairs read from the disk: they are more urgent, and clients would wait for both.
-/// It does not stop, because moves can take weeks.
+/// It does not stop, because moves can take weeks. The same holds while calls wait for a hard disk, of which a scrub at full
+/// rate can take half the time.
 const SCRUB_SLOWDOWN: u64 = 8;
 
 pub struct Background {
@@ -150,7 +151,8 @@ impl Background {
             scrubber = returned;
             let next = match step {
                 Ok(ScrubStep::Read { bytes }) => {
-                    let gives_way = self.wake.was_read_by_repair.swap(false, Ordering::Relaxed);
+                    let is_in_use = self.store.options.rotates && self.store.poison.has_pending_calls();
+                    let gives_way = self.wake.was_read_by_repair.swap(false, Ordering::Relaxed) || is_in_use;
                     limit.charge(if gives_way { bytes * SCRUB_SLOWDOWN } else { bytes }, Instant::now())
                 }
                 Ok(ScrubStep::Finished) => {

@@ -200,6 +200,29 @@ async fn a_scrub_gives_way_to_repairs_and_still_ends() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_scrub_gives_way_to_clients_only_on_a_hard_disk() {
+    for (rotates, is_read, expected) in [(true, true, 9..14), (true, false, 1..4), (false, true, 1..4)] {
+        let directory = tempfile::tempdir().expect("directory");
+        let (store, _) = open_on(directory.path(), rocks(directory.path()), rotates);
+        // The scrub needs an eighth of a second for this.
+        let one = store.append(blob(1).chunk(0), vec![vec![7; 3 << 20].into()]).await.expect("append");
+        store.sync(&[one]).await.expect("sync");
+        let stop = CancellationToken::new();
+        let background = tokio::spawn(store.background().run(stop.clone()));
+        let _reading = is_read.then(|| store.store.poison.reading());
+        store.scrub_now();
+        let mut tenths = 0;
+        while tenths == 0 || store.status().scrub.running {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            tenths += 1;
+        }
+        assert!(expected.contains(&tenths), "{rotates}, {is_read}: {tenths} tenths of a second on the paused clock");
+        stop.cancel();
+        background.await.expect("ends");
+    }
+}
+
 #[tokio::test]
 async fn damage_is_found_in_bytes_that_were_read_from_the_cache_before() {
     let directory = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).expect("directory");
