@@ -95,8 +95,8 @@ impl DataOptions {
         (chunk_bytes as u64 / self.shard_bytes_min).min(self.code.data_shards_max().into())
     }
 
-    /// Returns whether a body, whose first chunk has this size, is so small that seeks are all that its read costs. Beside
-    /// metadata disks it is replicated, because each shard on a hard disk is another seek.
+    /// Returns whether a body, whose first chunk has this size, is so small that seeks are all that its read costs. On hard
+    /// disks and beside metadata disks it is replicated, because each shard on a hard disk is another seek.
     fn is_worth_one_seek(&self, chunk_bytes: usize) -> bool {
         (chunk_bytes as u64) < (4 * self.shard_bytes_min).min(self.chunk_bytes.into())
     }

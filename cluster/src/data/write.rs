@@ -231,7 +231,8 @@ impl BlobWriter {
     fn begin(&mut self, first: usize) -> Result<&mut Way> {
         if self.way.is_none() {
             let is_copied = self.options.is_worth_one_seek(first)
-                && !self.destination.replicas.borrow().metadata_disks().is_empty();
+                && (self.destination.chunks.rotates()
+                    || !self.destination.replicas.borrow().metadata_disks().is_empty());
             let shards_max = if is_copied { 0 } else { self.options.data_shards_max(first) };
             let (blob, set) = self.destination.place(self.blob.id(), shards_max)?;
             let blob = match (self.restored_bytes, set.holder) {
