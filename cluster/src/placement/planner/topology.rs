@@ -1,14 +1,11 @@
 //! The nodes that may take replicas, numbered, with the limits of their hosts and zones.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use crate::client::disk_roles::Tier;
 use crate::id::{GroupId, HostId, NodeId};
 use crate::placement::planner::NodeView;
-
-/// A disk outweighs those of the next tier so far that they get only the replicas which the rules for hosts and zones keep
-/// from it: what their weight would give them is less than `ROUNDING`.
-const TIER_FACTOR: f64 = 1e16;
 
 pub struct Disk {
     pub node: NodeId,
@@ -23,7 +20,9 @@ pub struct Disk {
 pub struct Host {
     pub host: HostId,
     pub zone: usize,
-    /// Total weight of all its disks.
+    /// The first tier that it has a disk of. Its other disks have no share.
+    pub tier: Tier,
+    /// Total weight of its disks of that tier.
     pub weight: f64,
 }
 
@@ -46,22 +45,21 @@ impl Topology {
         let mut hosts: Vec<Host> = Vec::new();
         let mut disks = Vec::with_capacity(taking.len());
         for view in taking {
+            let (tier, weight) = (view.role.tier, f64::from(view.weight));
             let host = *host_numbers.entry(view.host).or_insert_with(|| {
                 let zone = *zone_numbers.entry(&view.zone).or_insert(zones.len());
                 if zone == zones.len() {
                     zones.push(0);
                 }
                 zones[zone] += 1;
-                hosts.push(Host { host: view.host, zone, weight: 0.0 });
+                hosts.push(Host { host: view.host, zone, tier, weight: 0.0 });
                 hosts.len() - 1
             });
-            let tier = view.role.tier;
-            let weight = match tier {
-                Tier::Fast => f64::from(view.weight) * TIER_FACTOR,
-                Tier::Usual => f64::from(view.weight),
-                Tier::Full => f64::from(view.weight) / TIER_FACTOR,
-            };
-            hosts[host].weight += weight;
+            match tier.cmp(&hosts[host].tier) {
+                Ordering::Less => (hosts[host].tier, hosts[host].weight) = (tier, weight),
+                Ordering::Equal => hosts[host].weight += weight,
+                Ordering::Greater => {}
+            }
             disks.push(Disk { node: view.node, host, zone: hosts[host].zone, weight, tier });
         }
         Self { disks, hosts, zones }
@@ -72,8 +70,8 @@ impl Topology {
         let here = self.disks.iter().filter(|disk| disk.host == host);
         let disks: Vec<Disk> =
             here.map(|disk| Disk { node: disk.node, host: 0, zone: 0, weight: disk.weight, tier: disk.tier }).collect();
-        let Host { host, weight, .. } = self.hosts[host];
-        Self { disks, hosts: vec![Host { host, zone: 0, weight }], zones: vec![1] }
+        let Host { host, tier, weight, .. } = self.hosts[host];
+        Self { disks, hosts: vec![Host { host, zone: 0, tier, weight }], zones: vec![1] }
     }
 
     pub fn len(&self) -> usize {
@@ -158,7 +156,10 @@ impl Share {
 /// flow with integer bounds has an integer solution.
 pub fn shares(topology: &Topology, groups: usize, replicas: usize) -> Vec<Share> {
     let of_hosts = host_shares(topology.hosts(), topology.per_zone_max(replicas), groups, replicas);
-    let part = |disk: &Disk| of_hosts[disk.host] * (disk.weight / topology.hosts()[disk.host].weight);
+    let part = |disk: &Disk| {
+        let host = &topology.hosts()[disk.host];
+        if disk.tier == host.tier { of_hosts[disk.host] * (disk.weight / host.weight) } else { 0.0 }
+    };
     (0..topology.len()).map(|disk| Share::of(part(topology.get(disk)))).collect()
 }
 
@@ -188,12 +189,15 @@ fn host_shares(hosts: &[Host], per_zone_max: usize, groups: usize, replicas: usi
     }
 }
 
-/// Distributes `total` to the hosts by weight, with at most `host_max` for each.
+/// Distributes `total` to the hosts by weight, with at most `host_max` for each. A tier gets only what the tiers before it
+/// cannot hold.
 fn spread(hosts: &[Host], among: &[usize], mut total: f64, host_max: f64, ideal: &mut [f64]) {
     let mut open = among.to_vec();
     loop {
-        let weight: f64 = open.iter().map(|host| hosts[*host].weight).sum();
-        let of = |host: usize| total * hosts[host].weight / weight;
+        let tier = open.iter().map(|host| hosts[*host].tier).min();
+        let weight_of = |host: usize| if Some(hosts[host].tier) == tier { hosts[host].weight } else { 0.0 };
+        let weight: f64 = open.iter().map(|host| weight_of(*host)).sum();
+        let of = |host: usize| total * weight_of(host) / weight;
         let (full, rest): (Vec<usize>, Vec<usize>) = open.iter().partition(|host| of(**host) > host_max);
         if full.is_empty() {
             open.iter().for_each(|host| ideal[*host] = of(*host));
