@@ -1,5 +1,5 @@
 //! What only the process of a host knows, and repairs depend on: whether it serves clients, how much repairs delay them,
-//! and which of its disks it has marked failed (docs/internals/volumes.md, "The pace").
+//! which of its disks it has marked failed (docs/internals/volumes.md, "The pace"), and their kinds.
 //! Owns: when a host counts as idle, asking the other hosts (`HOST_STATE`), and the encoding of that call.
 //! Invariant: a host that is up and gives no answer, like one of an earlier release, is busy, allows repairs their whole
 //! rate, and has lost no disk.
@@ -21,8 +21,9 @@ use crate::client::placement::{Placement, PlacementView};
 use crate::clock::HostTime;
 use crate::error::Result;
 use crate::hosts::repair_share::{PERCENT_MIN, RepairShare};
-use crate::id::{HostId, NodeId};
+use crate::id::{DiskId, HostId, NodeId};
 use crate::metadata::field::{Field, Record};
+use crate::metadata::membership::disk_kind::DiskKind;
 use crate::peer::{Caller, Handler, Method, Payload, Peers};
 
 /// Longer than the pauses of a client that sends one request after the other, and than `ASK_INTERVAL`, so that other
@@ -38,6 +39,7 @@ const ASK_FOR: Duration = Duration::from_secs(60);
 pub struct ThisHost {
     last_use: Arc<Mutex<Option<Instant>>>,
     failed: Arc<Mutex<BTreeSet<NodeId>>>,
+    kinds: Arc<Mutex<BTreeMap<DiskId, DiskKind>>>,
     repair_share: Arc<Mutex<RepairShare>>,
     pub(crate) time: HostTime,
 }
@@ -80,6 +82,15 @@ impl ThisHost {
 
     pub fn note_returned(&self, node: NodeId) {
         self.failed.lock().remove(&node);
+    }
+
+    /// Must be called before a new disk is admitted: from then on it counts, and it reports its kind only later.
+    pub fn note_kind(&self, disk: DiskId, kind: DiskKind) {
+        self.kinds.lock().insert(disk, kind);
+    }
+
+    pub(crate) fn kind_of(&self, disk: &DiskId) -> Option<DiskKind> {
+        self.kinds.lock().get(disk).copied()
     }
 
     /// Notes how long a change that was made from this host took.

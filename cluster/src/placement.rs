@@ -1,5 +1,6 @@
 //! Placement: which group owns which part of the key space, and which nodes hold which group.
 
+mod fast_disks;
 mod load;
 mod load_reporter;
 pub mod mover;

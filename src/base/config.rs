@@ -182,6 +182,7 @@ impl Config {
             self.tls.problems(),
             self.gateway.problems(),
             self.storage.problems(),
+            self.storage.problems_of_kinds(&self.data_dirs()),
             self.cluster.problems(),
             self.office.problems(),
             self.oidc.problems(),

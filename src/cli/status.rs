@@ -23,7 +23,7 @@ pub async fn run(client: &AdminClient, json: bool) -> Result<()> {
         ("state", state),
         ("cluster", format!("{}, node {}, version {}", status.cluster, status.node, status.version)),
         ("up", format!("{} s", status.uptime_seconds)),
-        ("data", status.data_dir.clone()),
+        ("data", data(&status)),
         ("free", free(&status)),
         ("room", format!("{} more for users, as {}", output::bytes(status.safety.room_bytes), status.safety.code)),
         ("safety", safety(&status)),
@@ -84,6 +84,14 @@ fn disks(disks: &[LocalDisk]) -> String {
     };
     let rows: Vec<_> = disks.iter().map(row).collect();
     output::table(&["NODE", "DISK", "KIND", "FREE", "IN USE", "GROUPS", "DAMAGED", "DIRECTORY"], &rows)
+}
+
+/// Several disks have their kinds in the table.
+fn data(status: &Status) -> String {
+    match status.drives.as_slice() {
+        [only] if !["", "unknown"].contains(&only.kind.as_str()) => format!("{} ({})", status.data_dir, only.kind),
+        _ => status.data_dir.clone(),
+    }
 }
 
 fn free(status: &Status) -> String {

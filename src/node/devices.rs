@@ -41,19 +41,14 @@ pub fn device_of(directory: &Path) -> Option<Device> {
 
 /// Blocks.
 pub fn kind_of(config: &Config, directory: &Path) -> DiskKind {
-    if is_metadata_dir(config, directory) {
-        return DiskKind::Metadata;
+    if let Some(kind) = config.storage.kind_of(directory) {
+        return kind;
     }
     match config.storage.detect_devices.then(|| rotates(directory)).flatten() {
         Some(true) => DiskKind::Hdd,
         Some(false) => DiskKind::Ssd,
         None => DiskKind::Unknown,
     }
-}
-
-pub fn is_metadata_dir(config: &Config, directory: &Path) -> bool {
-    let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    config.storage.metadata_dirs.iter().any(|given| absolute(given) == absolute(directory))
 }
 
 /// Returns a warning for each disk that has several of these data directories.

@@ -337,7 +337,8 @@ impl Host {
                 // The next start must know that the disk is one of this host, even if the process ends before all are listed.
                 file.keep(data_dir)?;
             }
-            let node = member::add_disk(config, data_dir, bound, &beside.identity, membership).await?;
+            let node =
+                member::add_disk(config, data_dir, bound, &beside.identity, membership, &self.parts.this_host).await?;
             self.parts.nodes.announce(node);
         }
         let disk = OpenDisk::open(&self.parts, data_dir).await?;

@@ -206,6 +206,7 @@ impl LocalNode {
         options.device = parts.config.storage.detect_devices.then(|| devices::device_of(&data_dir)).flatten();
         let kind = devices::kind_of(&parts.config, &data_dir);
         options.disk_kind = kind;
+        parts.this_host.note_kind(identity.disk, kind);
         let member = match Cluster::open_member(options, engine, network, membership).await {
             Ok(member) => member,
             Err(error) => {

@@ -7,12 +7,14 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use onggi_base::config::Config;
 use onggi_base::config::setting::HostPort;
+use onggi_cluster::ThisHost;
 use onggi_cluster::id::{DiskId, NodeId};
 use onggi_cluster::membership::{
     Announcement, JoinRequest, JoinToken, Membership, MembershipRecords, NodeIdentity, is_loopback,
 };
 use onggi_cluster::metadata::master_keys::MasterKeys;
 use onggi_cluster::metadata::membership::NewNode;
+use onggi_cluster::metadata::membership::disk_kind::DiskKind;
 use onggi_cluster::peer::InvitedCall;
 use onggi_services::Secret;
 use onggi_storage_engine::StorageEngine;
@@ -87,6 +89,7 @@ pub async fn add_disk(
     bound: Bound,
     beside: &NodeIdentity,
     membership: &Membership,
+    host: &ThisHost,
 ) -> Result<NodeId> {
     let invited = Invited { cluster: beside.cluster, authority: beside.credentials.authority.clone() };
     let call = async |_: DiskId, request: Bytes| {
@@ -94,8 +97,13 @@ pub async fn add_disk(
         Ok(admitted.to_bytes())
     };
     // A metadata disk gets its weight with the report of its kind, so that it never counts as a disk for volumes.
-    let weight = if devices::is_metadata_dir(config, data_dir) { 0 } else { config.cluster.weight.get() };
-    let describe = |disk| NewNode { weight, ..describe(config, bound, disk) };
+    let weight =
+        if config.storage.kind_of(data_dir) == Some(DiskKind::Metadata) { 0 } else { config.cluster.weight.get() };
+    let describe = |disk: DiskId| {
+        // The directory exists only by now.
+        host.note_kind(disk, devices::kind_of(config, data_dir));
+        NewNode { weight, ..describe(config, bound, disk) }
+    };
     let joined = join::join(data_dir, &invited, describe, call).await?;
     tracing::info!(node = joined.node.0, disk = %data_dir.display(), "a disk was added");
     Ok(joined.node)

@@ -16,6 +16,7 @@ use onggi_cluster::membership::NodeIdentity;
 use onggi_cluster::metadata::bucket::Ownership;
 use onggi_cluster::metadata::lifecycle::DAY_MS;
 use onggi_cluster::metadata::membership::NodeAddresses;
+use onggi_cluster::metadata::membership::disk_kind::DiskKind;
 use onggi_cluster::{ClusterOptions, DataKey, EncryptionOptions, RepairOptions, ThisHost};
 use onggi_drive::compat::wopi::editor::Editor;
 use onggi_drive::router::DriveOptions;
@@ -76,8 +77,11 @@ impl SharedMemory {
 pub fn engine(config: &Config, data_dir: &Path, memory: &SharedMemory) -> EngineOptions {
     let storage = &config.storage;
     let mut options = EngineOptions::new(data_dir.to_path_buf());
-    let is_fast = !storage.detect_devices || crate::devices::is_metadata_dir(config, data_dir);
-    options.rotates = is_fast.then_some(false);
+    options.rotates = match storage.kind_of(data_dir) {
+        Some(kind) => Some(kind == DiskKind::Hdd),
+        None if storage.detect_devices => None,
+        None => Some(false),
+    };
     options.reserve.store_bytes = storage.reserve_bytes.0;
     options.reserve.change_bytes = storage.reserve_bytes.0 / 2;
     options.rocks.block_cache = memory.block_cache.clone();

@@ -427,9 +427,13 @@ fn few_fast_disks(safety: &onggi_cluster::placement::Safety) -> Option<String> {
         1 => "one more SSD".to_owned(),
         missing => format!("{missing} more SSDs"),
     };
+    let otherwise = match (safety.fast_disks_missing, safety.failures_to_tolerate) {
+        (1, 2) => ". `storage.failures_to_tolerate = 1` does the same, but survives only one failure",
+        _ => "",
+    };
     Some(format!(
         "small writes wait for a hard disk, because each needs a majority of the replicas: with {more} \
-         (`--metadata-dir`; in a cluster, on machines without one) they would wait for none"
+         (in a cluster, on machines without one) they would wait for none{otherwise}"
     ))
 }
 

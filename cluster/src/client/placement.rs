@@ -99,9 +99,11 @@ impl Placement {
         self.roles.iter().filter(|(_, role)| role.tier == Tier::Fast).map(|(node, _)| *node)
     }
 
-    /// Returns the fast disks that the operator has set aside. Only these may cost space: a detected SSD never does.
+    /// Returns the fast disks that are there for groups alone: those that the operator has set aside, and SSDs without
+    /// volumes. Beside them, space is spent to save seeks. That ends when space is so short that the SSDs take volumes.
     pub fn metadata_disks(&self) -> Vec<NodeId> {
-        self.fast_nodes().filter(|node| self.role(*node).is_metadata_only).collect()
+        let has_volumes = |node: &NodeId| self.volumes.values().any(|volume| volume.target.contains(node));
+        self.fast_nodes().filter(|node| self.role(*node).is_metadata_only || !has_volumes(node)).collect()
     }
 
     /// Returns the groups that are placed, and the new one of a split in progress.

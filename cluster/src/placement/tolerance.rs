@@ -6,6 +6,7 @@ use crate::data::Code;
 use crate::id::HostId;
 use crate::metadata::membership::HOSTS_MIN;
 use crate::metadata::volume::PARITY_SHARDS_MAX;
+use crate::placement::fast_disks::spared;
 use crate::placement::planner::{NodeState, NodeView, member_hosts};
 
 /// From so many failure domains on, two may be lost unless the operator says otherwise.
@@ -33,12 +34,12 @@ impl Tolerance {
             (Self::One, _) => false,
             (Self::Two, _) => true,
             (Self::Auto, Code::Shards(data)) => domains >= DOMAINS_FOR_TWO.min(usize::from(data) + PARITY_SHARDS_MAX),
-            (Self::Auto, Code::Auto | Code::Copies) => domains >= DOMAINS_FOR_TWO,
+            (Self::Auto, Code::Auto | Code::Copies) => domains_without_ssds(nodes, home) >= DOMAINS_FOR_TWO,
         };
         if wants_two && domains >= least { 2 } else { 1 }
     }
 
-    /// Like `failures`, but a disk that is turned into a metadata disk does not lower the number on record.
+    /// Like `failures`, but the role of a disk never lowers the number on record.
     pub fn failures_after(self, recorded: usize, code: Code, nodes: &[NodeView], home: HostId) -> usize {
         let alike: Vec<NodeView> =
             nodes.iter().map(|node| NodeView { role: Default::default(), ..node.clone() }).collect();
@@ -57,9 +58,18 @@ pub fn failure_domains(nodes: &[NodeView], home: HostId) -> usize {
     }
 }
 
+/// Like `failure_domains`, without the SSDs that are kept for groups. If they counted, four hard disks and two SSDs would
+/// have five voters and five shards: each small write would wait for a hard disk, and each large one fill an SSD.
+pub fn domains_without_ssds(nodes: &[NodeView], home: HostId) -> usize {
+    let ssds = spared(nodes);
+    let others: Vec<NodeView> = nodes.iter().filter(|node| !ssds.contains(&node.node)).cloned().collect();
+    failure_domains(&others, home)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::client::disk_roles::Tier;
     use crate::id::NodeId;
 
     fn nodes(count: u64, is_one_host: bool) -> Vec<NodeView> {
@@ -81,6 +91,19 @@ mod tests {
         assert_eq!(from(Tolerance::Auto, Code::Shards(2)), [Some(4), Some(5)]);
         assert_eq!(from(Tolerance::Two, Code::Copies), [Some(4), Some(5)]);
         assert_eq!(from(Tolerance::One, Code::Shards(2)), [None; 2]);
+    }
+
+    #[test]
+    fn ssds_beside_hard_disks_neither_raise_nor_lower_the_failures_to_tolerate() {
+        let after = |tolerance: Tolerance, recorded: usize, hard: u64, ssds: u64| {
+            let mut disks = nodes(hard + ssds, true);
+            disks[hard as usize..].iter_mut().for_each(|disk| disk.role.tier = Tier::Fast);
+            tolerance.failures_after(recorded, Code::Auto, &disks, HostId(1))
+        };
+        assert_eq!([after(Tolerance::Auto, 1, 4, 2), after(Tolerance::Auto, 2, 4, 2)], [1, 2]);
+        assert_eq!(after(Tolerance::Auto, 1, 6, 2), 2);
+        assert_eq!(after(Tolerance::Auto, 1, 2, 4), 2, "most disks are SSDs, so they take volumes");
+        assert_eq!(after(Tolerance::Two, 1, 2, 2), 2);
     }
 
     #[test]

@@ -8,7 +8,6 @@
 //! changes nothing.
 
 mod balance;
-mod fast_disks;
 mod recoding;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,8 +18,9 @@ use crate::id::{GroupId, HostId, NodeId, VolumeId};
 use crate::metadata::membership::HOSTS_MIN;
 use crate::metadata::membership::groups::majority;
 use crate::metadata::volume::{PARITY_SHARDS_MAX, VolumeRecord};
+use crate::placement::fast_disks;
 use crate::placement::planner::{NodeState, NodeView, member_hosts, tie};
-use crate::placement::tolerance::failure_domains;
+use crate::placement::tolerance::{DISKS_FOR_TWO_MIN, domains_without_ssds, failure_domains};
 
 pub use balance::balance;
 pub use recoding::{Sizes, begin_recodings, tend_recodings};
@@ -90,6 +90,9 @@ struct Disks<'a> {
     domains: usize,
     /// The SSDs that get volumes only as a last resort.
     spared: BTreeSet<NodeId>,
+    domains_without_ssds: usize,
+    /// Of the volumes that exist.
+    data_shards_max: u16,
     /// How many replicas or shards each node has, or is getting.
     volume_counts: BTreeMap<NodeId, usize>,
 }
@@ -198,8 +201,21 @@ impl<'a> Disks<'a> {
         let known = disks.iter().map(|disk| (disk.node.node, disk)).collect();
         let usable_domains =
             usable.iter().map(|disk| domain(&disk.node, by_host)).collect::<BTreeSet<FailureDomain>>().len();
-        let (domains, spared) = (failure_domains(&nodes, home), fast_disks::spared(disks));
-        Self { usable, usable_domains, known, by_host, domains, spared, volume_counts }
+        Self {
+            usable,
+            usable_domains,
+            known,
+            by_host,
+            domains: failure_domains(&nodes, home),
+            spared: fast_disks::spared(&nodes),
+            domains_without_ssds: domains_without_ssds(&nodes, home),
+            data_shards_max: volumes.iter().map(|volume| volume.data_shards).max().unwrap_or(0),
+            volume_counts,
+        }
+    }
+
+    fn is_spared(&self, node: NodeId) -> bool {
+        self.spared.contains(&node)
     }
 
     /// On a machine with too few working disks, new data has fewer copies until there is another disk.
@@ -225,7 +241,12 @@ impl<'a> Disks<'a> {
             }
             // Too few domains for the operator's code get what they would get without it.
             Code::Auto | Code::Shards(_) => {
-                let (_, (data, parity)) = SHARDS.into_iter().find(|(least, _)| self.domains >= *least)?;
+                // SSDs count only for a code that is in use, or for the narrowest one that survives two failures.
+                let counted = self.domains_without_ssds.max(if aim.failures > 1 { DISKS_FOR_TWO_MIN } else { 0 });
+                let fits = |(least, (data, _)): &(usize, Shards)| {
+                    self.domains >= *least && (counted >= *least || *data <= self.data_shards_max)
+                };
+                let (_, (data, parity)) = SHARDS.into_iter().find(fits)?;
                 let parity = parity.max(aim.failures);
                 (parity + 1 >= full_copies(self.by_host, aim.failures)).then_some((data, parity))
             }

@@ -155,6 +155,8 @@ pub async fn open(
         disk_kind: match (scenario.groups, node.0 % 3) {
             // That run measures space, which moving groups would change.
             _ if scenario.accident == Some(Accident::FullDisks) => DiskKind::Unknown,
+            // That run needs six failure domains, and the SSDs of one host do not count.
+            _ if scenario.accident == Some(Accident::Losses) && scenario.is_one_host => DiskKind::Unknown,
             (2, 2) => DiskKind::Ssd,
             (2, _) => DiskKind::Hdd,
             _ => DiskKind::Unknown,

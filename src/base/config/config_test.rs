@@ -1,6 +1,9 @@
 //! Tests of the configuration: precedence of the sources, error messages, and the reference page.
 
+use std::path::Path;
+
 use expect_test::{Expect, expect, expect_file};
+use onggi_cluster::metadata::membership::disk_kind::DiskKind;
 
 use super::{Config, Inputs, reference};
 
@@ -40,6 +43,19 @@ fn a_limit_for_repairs_also_holds_while_idle_unless_that_has_its_own() {
     assert_eq!(idle_mib("", &[]), 256);
     assert_eq!(idle_mib(file, &[]), 32);
     assert_eq!(idle_mib(file, &["storage.repair_idle_bytes_per_second=100MiB"]), 100);
+}
+
+#[test]
+fn the_longest_path_sets_the_kind_of_a_disk_and_a_path_without_effect_is_refused() {
+    let file =
+        "data_dir = \"/d/1/data\"\n[storage]\nmore_data_dirs = [\"/d/10/data\", \"/e\"]\nmetadata_dirs = [\"/d/m\"]\n";
+    let storage = load(file, &[], &["storage.hdd_dirs=/d", "storage.ssd_dirs=/d/1"]).unwrap().storage;
+    assert_eq!(
+        ["/d/1/data", "/d/10/data", "/d/m", "/e"].map(|data_dir| storage.kind_of(Path::new(data_dir))),
+        [Some(DiskKind::Ssd), Some(DiskKind::Hdd), Some(DiskKind::Metadata), None]
+    );
+    let error = load(file, &[], &["storage.hdd_dirs=/e", "storage.ssd_dirs=/e/,/f"]).unwrap_err();
+    assert!(error.contains("2 problem(s)") && error.contains("below /f:") && error.contains("/e is in"), "{error}");
 }
 
 #[test]

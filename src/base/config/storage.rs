@@ -1,9 +1,10 @@
 //! Settings of how data is stored on the disks of a node.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use onggi_cluster::Code;
+use onggi_cluster::metadata::membership::disk_kind::DiskKind;
 use onggi_cluster::placement::Tolerance;
 
 use crate::config::section::section;
@@ -17,18 +18,23 @@ section! {
         more_data_dirs: Vec<PathBuf> = Vec::new();
         /// Data directories on fast disks that take only metadata and small objects. A new one is added automatically.
         metadata_dirs: Vec<PathBuf> = Vec::new(), flag "--metadata-dir";
+        /// Data directories at or below these paths are on hard disks, whatever Linux reports.
+        hdd_dirs: Vec<PathBuf> = Vec::new();
+        /// The same for SSDs. If both lists cover a directory, the longer path decides.
+        ssd_dirs: Vec<PathBuf> = Vec::new();
         /// Objects and parts up to this size are stored with their metadata instead of in chunks, which saves a sync.
         inline_bytes_max: ByteSize = ByteSize::kib(32);
         /// Size of the chunks that larger objects and parts are split into.
         chunk_bytes: ByteSize = ByteSize::mib(4);
-        /// How many machines, or disks of the only one, may be lost at once: 1, 2, or `auto`, which is 2 from six on and
-        /// with a `code` of shards. 2 needs four disks or five machines. Set the same on all nodes.
+        /// How many machines, or disks of the only one, may be lost at once: 1, 2, or `auto`, which is 2 from six on,
+        /// not counting SSDs beside hard disks, and with a `code` of shards. 2 needs four disks or five machines. Set the
+        /// same on all nodes.
         failures_to_tolerate: Tolerance = Tolerance::Auto;
         /// How large objects are protected: `auto` (by the number of disks or machines), `copies`, or data and parity
         /// shards from `2+2` to `8+2`, which need as many disks or machines. Set the same on all nodes.
         code: Code = Code::Auto;
         /// The status counts data directories on one device as one disk, and their free space once, and SSDs are
-        /// told from hard disks. Without it, each directory counts as a disk of unknown kind.
+        /// told from hard disks. Without it, each directory counts as a disk, whose kind is unknown unless it is set.
         detect_devices: bool = true;
         /// Encrypts every new object and file. Without it, only those are encrypted whose request or bucket says so.
         encrypt: bool = false;
@@ -98,4 +104,46 @@ section! {
         }
         problems
     }
+}
+
+impl StorageConfig {
+    /// Returns the kind that the operator has set for the disk of a data directory.
+    pub fn kind_of(&self, data_dir: &Path) -> Option<DiskKind> {
+        let data_dir = absolute(data_dir);
+        if self.metadata_dirs.iter().any(|given| absolute(given) == data_dir) {
+            return Some(DiskKind::Metadata);
+        }
+        let longest = |paths: &[PathBuf]| {
+            let above = paths.iter().map(|path| absolute(path)).filter(|path| data_dir.starts_with(path));
+            above.map(|path| path.components().count()).max()
+        };
+        match (longest(&self.hdd_dirs), longest(&self.ssd_dirs)) {
+            (None, None) => None,
+            (hdd, ssd) if hdd > ssd => Some(DiskKind::Hdd),
+            _ => Some(DiskKind::Ssd),
+        }
+    }
+
+    /// Returns a sentence for each path of a kind that would have no effect.
+    pub(super) fn problems_of_kinds(&self, data_dirs: &[PathBuf]) -> Vec<String> {
+        let mut problems = Vec::new();
+        for (key, paths) in [("hdd_dirs", &self.hdd_dirs), ("ssd_dirs", &self.ssd_dirs)] {
+            for path in paths {
+                if !data_dirs.iter().any(|data_dir| absolute(data_dir).starts_with(absolute(path))) {
+                    problems.push(format!(
+                        "`storage.{key}`: no data directory is at or below {}: list it as a data directory, too, or remove it",
+                        path.display()
+                    ));
+                }
+            }
+        }
+        for path in self.hdd_dirs.iter().filter(|hdd| self.ssd_dirs.iter().any(|ssd| absolute(ssd) == absolute(hdd))) {
+            problems.push(format!("{} is in `storage.hdd_dirs` and `storage.ssd_dirs`: remove one", path.display()));
+        }
+        problems
+    }
+}
+
+fn absolute(path: &Path) -> PathBuf {
+    std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }

@@ -1,4 +1,6 @@
-//! Metadata disks beside other disks: groups and their leaders move there, and large objects do not.
+//! Fast disks beside other disks: groups and their leaders move there, and large objects do not.
+
+use std::process::Command;
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -13,16 +15,33 @@ async fn metadata_disks_get_all_groups_and_no_chunks() {
     let directory = TempDir::new().unwrap();
     let place = Place::new(&directory, &["a", "b"]);
     let mut command = place.command();
-    command.args(["--set", "cluster.groups=3"]);
     for name in ["fast-1", "fast-2"] {
         command.arg("--metadata-dir").arg(directory.path().join(name));
     }
+    check_two_fast_disks(&place, command, "metadata").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_ssds_beside_four_hard_disks_are_a_majority_of_every_group() {
+    let directory = TempDir::new().unwrap();
+    let place = Place::new(&directory, &["a", "b", "c", "d", "fast-1", "fast-2"]);
+    let mut command = place.command();
+    command.env("ONGGI_STORAGE_HDD_DIRS", directory.path());
+    command.env("ONGGI_STORAGE_SSD_DIRS", format!("{},{}", place.data_dirs[4].display(), place.data_dirs[5].display()));
+    let status = check_two_fast_disks(&place, command, "ssd").await;
+    assert_eq!(status["safety"]["failures_to_tolerate"], 1, "{status}");
+    assert_eq!(status["safety"]["code"], "2+1 shards", "{status}");
+}
+
+/// Returns the last status.
+async fn check_two_fast_disks(place: &Place, mut command: Command, kind: &str) -> Value {
+    command.args(["--set", "cluster.groups=3"]);
     let node = Node::run(command, &place.data_dirs[0]);
     let of_fast = |status: &Value, field: &str| -> Vec<u64> {
-        let fast = status["drives"].as_array().unwrap().iter().filter(|disk| disk["kind"] == "metadata");
+        let fast = status["drives"].as_array().unwrap().iter().filter(|disk| disk["kind"] == kind);
         fast.map(|disk| disk.pointer(field).unwrap().as_u64().unwrap()).collect()
     };
-    node.wait_until("the metadata disks have all groups, lead them and take the requests", &["status"], |status| {
+    node.wait_until("the fast disks have all groups, lead them and take the requests", &["status"], |status| {
         of_fast(status, "/groups") == [4, 4]
             && of_fast(status, "/groups_led").iter().sum::<u64>() == 4
             && of_fast(status, "/node").contains(&status["node"].as_u64().unwrap())
@@ -34,5 +53,6 @@ async fn metadata_disks_get_all_groups_and_no_chunks() {
     let status = node.admin_json(&["status"]);
     assert_eq!(of_fast(&status, "/chunks/chunks"), [0, 0], "{status}");
     assert!(status["chunks"]["chunks"].as_u64().unwrap() > 0, "{status}");
-    assert!(!status["warnings"].to_string().contains("--metadata-dir"), "{status}");
+    assert!(!status["warnings"].to_string().contains("wait for a hard disk"), "{status}");
+    status
 }

@@ -81,6 +81,7 @@ impl Starting {
                 data.sizes().clone(),
                 options.code,
                 options.tolerance,
+                options.host.clone(),
             );
             tasks.spawn_resumable("hosts", self.hosts.clone().run(node, peers, placement.clone()));
             let is_held = repair_is_held.clone();

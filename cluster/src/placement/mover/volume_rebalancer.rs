@@ -7,15 +7,19 @@ use std::collections::BTreeSet;
 
 use onggi_storage_engine::format::Level;
 
+use crate::client::disk_roles::roles;
 use crate::client::placement::Placement;
 use crate::data::{Code, DiskSpaces, VolumeSizes};
 use crate::error::{Error, ErrorKind, Result};
+use crate::hosts::ThisHost;
 use crate::id::{GroupId, NodeId, VolumeId};
 use crate::metadata::command::Change;
+use crate::metadata::membership::HOSTS_MIN;
+use crate::metadata::membership::disk_kind::DiskKindRecord;
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
 use crate::metadata::volume::{OLD_PARTS_MAX, VolumeRecord};
-use crate::placement::planner::NodeView;
+use crate::placement::planner::{NodeView, member_hosts};
 use crate::placement::volumes::{
     Aim, DiskView, Sizes, VolumeStep, balance, begin_recodings, home, steps, tend_recodings,
 };
@@ -38,18 +42,27 @@ pub struct VolumeRebalancer {
     sizes: VolumeSizes,
     code: Code,
     tolerance: Tolerance,
+    host: ThisHost,
     load_reporter: LoadReporter,
 }
 
 impl VolumeRebalancer {
-    pub fn new(parts: Parts, spaces: DiskSpaces, sizes: VolumeSizes, code: Code, tolerance: Tolerance) -> Self {
-        Self { load_reporter: LoadReporter::new(parts.clone()), parts, spaces, sizes, code, tolerance }
+    pub fn new(
+        parts: Parts,
+        spaces: DiskSpaces,
+        sizes: VolumeSizes,
+        code: Code,
+        tolerance: Tolerance,
+        host: ThisHost,
+    ) -> Self {
+        Self { load_reporter: LoadReporter::new(parts.clone()), parts, spaces, sizes, code, tolerance, host }
     }
 
     /// Makes the next changes. `nodes` are all nodes, up unless they count as gone. `away` did not answer for some seconds.
     pub async fn direct(&self, placement: &Placement, nodes: &[NodeView], away: &BTreeSet<NodeId>) -> Result<()> {
+        let nodes = with_unreported_kinds(nodes, placement, &self.host);
         let held = placement.groups.values().map(|record| record.target.as_slice());
-        let Some(home) = home(nodes, held).filter(|_| self.parts.metadata.level() >= LEVEL) else { return Ok(()) };
+        let Some(home) = home(&nodes, held).filter(|_| self.parts.metadata.level() >= LEVEL) else { return Ok(()) };
         let disk = |node: &NodeView| DiskView {
             node: node.clone(),
             is_away: away.contains(&node.node),
@@ -59,7 +72,7 @@ impl VolumeRebalancer {
         let volumes: Vec<VolumeRecord> = placement.volumes.values().cloned().collect();
         let aim = Aim { home, code: self.code, failures: placement.failures_to_tolerate };
         let has_safety_level = self.parts.metadata.level() >= SAFETY_LEVEL;
-        let failures = self.tolerance.failures_after(aim.failures, self.code, nodes, home);
+        let failures = self.tolerance.failures_after(aim.failures, self.code, &nodes, home);
         if has_safety_level && failures != aim.failures {
             tracing::info!(failures, "the cluster tolerates another number of failures from now on");
             return self.commit(SystemChange::SetTolerance { failures: failures as u16 }).await;
@@ -131,6 +144,25 @@ impl VolumeRebalancer {
     }
 }
 
+/// Returns the nodes with the roles that they get once the disks of this process have reported their kinds. Until then, a
+/// new SSD would count as a hard disk, and neither a wider code nor more failures to tolerate are ever taken back. From
+/// three hosts on, only hosts count.
+fn with_unreported_kinds(nodes: &[NodeView], placement: &Placement, host: &ThisHost) -> Vec<NodeView> {
+    if member_hosts(nodes) >= HOSTS_MIN {
+        return nodes.to_vec();
+    }
+    let mut kinds = placement.disk_kinds.clone();
+    for record in placement.nodes.values() {
+        if let Some(kind) = host.kind_of(&record.disk) {
+            kinds.entry(record.node).or_insert(DiskKindRecord { node: record.node, kind, free_bytes_needed: None });
+        }
+    }
+    let roles = roles(&placement.nodes, &kinds);
+    let with_role =
+        |node: &NodeView| NodeView { role: roles.get(&node.node).copied().unwrap_or_default(), ..node.clone() };
+    nodes.iter().map(with_role).collect()
+}
+
 impl Placement {
     /// Returns the groups whose owners have all their chunks in volumes. The system group has no chunks.
     pub fn groups_in_volumes(&self) -> BTreeSet<GroupId> {
@@ -143,5 +175,27 @@ impl Placement {
         };
         let groups = self.groups.keys().copied();
         groups.filter(|group| *group == GroupId::SYSTEM || is_detached(group)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::HostId;
+    use crate::metadata::membership::NodeRecord;
+    use crate::metadata::membership::disk_kind::DiskKind;
+
+    #[test]
+    fn a_new_ssd_does_not_count_as_a_hard_disk_before_its_kind_is_on_record() {
+        let (mut placement, host) = (Placement::unknown(), ThisHost::default());
+        for node in (1..=6).map(NodeId) {
+            let record = NodeRecord { host: HostId(1), ..crate::testing::node_record(node) };
+            host.note_kind(record.disk, if node.0 <= 4 { DiskKind::Hdd } else { DiskKind::Ssd });
+            placement.nodes.insert(node, record);
+        }
+        let on_record: Vec<NodeView> =
+            placement.nodes.values().map(|record| NodeView::in_placement(&placement, record, true)).collect();
+        let failures = |nodes: &[NodeView]| Tolerance::Auto.failures(Code::Auto, nodes, HostId(1));
+        assert_eq!([failures(&on_record), failures(&with_unreported_kinds(&on_record, &placement, &host))], [2, 1]);
     }
 }

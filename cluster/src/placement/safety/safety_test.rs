@@ -115,14 +115,15 @@ fn the_disks_of_a_host_are_one_place_and_a_disk_without_volumes_is_none() {
 }
 
 #[test]
-fn a_detected_ssd_without_volumes_counts_as_capacity_and_only_a_metadata_disk_costs_space() {
-    let with = |is_metadata_only: bool| {
-        let mut placement = placement(&[&[1, 3]], &[1, 3, 4]);
+fn a_detected_ssd_without_volumes_counts_as_capacity_and_one_with_volumes_costs_no_space() {
+    let with = |is_metadata_only: bool, volumes: &[&[u64]]| {
+        let mut placement = placement(volumes, &[1, 3, 4]);
         placement.roles = [(NodeId(2), DiskRole { tier: Tier::Fast, is_metadata_only })].into();
         let free = |node: NodeId| space(if node.0 == 3 { 100 } else { 10 }, 0, (0, 0));
         (Safety::of(&placement, OPTIONS, |_| complete_if(true), free).room_bytes, placement.metadata_disks())
     };
-    assert_eq!([with(false), with(true)], [(20, vec![]), (10, vec![NodeId(2)])]);
+    assert_eq!([with(false, &[&[1, 3]]), with(true, &[&[1, 3]])], [(20, vec![NodeId(2)]), (10, vec![NodeId(2)])]);
+    assert_eq!(with(false, &[&[1, 3], &[2, 3]]), (20, vec![]));
 }
 
 #[test]

@@ -72,6 +72,29 @@ fn two_metadata_disks_beside_four_hard_disks_get_no_volumes() {
 }
 
 #[test]
+fn two_ssds_change_nothing_for_the_volumes_of_four_hard_disks() {
+    let mut grown = Machines::new(&[4]);
+    grown.come_to_rest(1);
+    (0..2).for_each(|_| grown.add_disk(1));
+    for machines in [grown, Machines::new(&[6])] {
+        let mut machines = machines.with_role(&[5, 6], SSD);
+        machines.come_to_rest(1);
+        assert_eq!((machines.volumes_on(5), machines.volumes_on(6), machines.may_fail()), (0, 0, 1));
+        assert_eq!(machines.shards().into_keys().collect::<Vec<u16>>(), [0, 2]);
+    }
+}
+
+#[test]
+fn where_two_may_fail_ssds_get_shards_only_if_there_are_fewer_than_four_hard_disks() {
+    for (disks, has_shards) in [(6, false), (4, true)] {
+        let mut machines = Machines { failures: 2, ..Machines::new(&[disks]) }.with_role(&[disks - 1, disks], SSD);
+        machines.settle();
+        assert_eq!((machines.volumes_on(disks) > 0, machines.may_fail()), (has_shards, 2));
+        assert_eq!(machines.shards().into_keys().collect::<Vec<u16>>(), [0, 2]);
+    }
+}
+
+#[test]
 fn volumes_leave_an_ssd_and_return_only_when_the_hard_disks_fill_up() {
     let mut machines = Machines::new(&[3]);
     machines.come_to_rest(1);
@@ -140,9 +163,13 @@ proptest! {
             running.disk(node).node.role = role;
             fresh.disk(node).node.role = DiskRole { is_metadata_only: false, ..role };
         }
-        for machines in [&mut running, &mut fresh] {
+        // A new store on one host is as safe as its hard disks alone, unless they are the minority.
+        let ssds = fresh.disks.iter().filter(|disk| disk.node.role == SSD).count();
+        let has_few_hard_disks = hosts.len() == 1 && (ssds..6).contains(&(fresh.disks.len() - ssds));
+        let of_fresh = if has_few_hard_disks { without.min(1) } else { without };
+        for (machines, least) in [(&mut running, without), (&mut fresh, of_fresh)] {
             machines.come_to_rest(1);
-            prop_assert!(machines.may_fail() >= without);
+            prop_assert!(machines.may_fail() >= least);
         }
     }
 }

@@ -1,0 +1,25 @@
+//! Finds the SSDs that are kept for groups, because they have hard disks beside them (docs/internals/volumes.md). Pure.
+//! Invariants: such an SSD neither raises the failures to tolerate nor widens the erasure code, and lowers neither; a
+//! volume leaves it only for a place that is as safe; hard disks take volumes from it up to half of their size, and give
+//! it some only beyond three quarters, so no volume goes back and forth.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::client::disk_roles::Tier;
+use crate::id::{HostId, NodeId};
+use crate::placement::planner::{NodeState, NodeView};
+
+/// Returns the SSDs that get volumes only as a last resort. A host with more SSDs than other disks has none, because the
+/// few others would take part in every write.
+pub(super) fn spared(nodes: &[NodeView]) -> BTreeSet<NodeId> {
+    let mut hosts: BTreeMap<HostId, (Vec<NodeId>, usize)> = BTreeMap::new();
+    let holding = nodes.iter().filter(|node| node.state == NodeState::Active && node.weight > 0);
+    for node in holding.filter(|node| !node.role.is_metadata_only) {
+        let (fast, others) = hosts.entry(node.host).or_default();
+        match node.role.tier {
+            Tier::Usual => *others += 1,
+            Tier::Fast | Tier::Full => fast.push(node.node),
+        }
+    }
+    hosts.into_values().filter(|(fast, others)| fast.len() <= *others).flat_map(|(fast, _)| fast).collect()
+}
