@@ -13,7 +13,7 @@ stage(
     page = root.page
     await root.signIn(node, { name: 'root', password: rootPassword })
   },
-  { disks: 4 },
+  { disks: 4, settings: ['storage.ssd_dirs=/'] },
 )
 after(() => second?.end())
 const total = (name, figure) => page.locator('dl div', { hasText: name }).getByText(figure, { exact: true }).waitFor()
@@ -55,6 +55,7 @@ test('a disk is drained, taken back, drained and removed', async () => {
   await page.waitForSelector('text=Survives the loss of 1 disk.')
   await page.getByRole('meter', { name: 'Disk 4' }).waitFor()
   await total('Disks working', '4 / 4')
+  assert.equal(await page.getByText('SSD', { exact: true }).count(), 4)
   await root.checkAccessibility('the cluster')
   await root.clicks('Start a scrub')
   await answer('Drain Disk 4', 'Drain')

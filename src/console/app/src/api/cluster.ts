@@ -47,6 +47,8 @@ export interface Space {
 export interface Drive {
   node: number
   data_dir: string
+  /** Empty from an earlier release. */
+  kind: 'hdd' | 'ssd' | 'metadata' | 'unknown' | ''
   failure: string | null
   drive: Space
   chunks: { live_bytes: number; dead_bytes: number; damaged_chunks: number }

@@ -45,6 +45,7 @@
     <p>
       <strong>{name}</strong>
       {#each marks as mark (mark)}<em class={{ bad: hasFailed || isFull || !node.up }}>{mark}</em>{' '}{:else}<em class="good">{t('disk_ok')}</em>{/each}
+      {#if drive?.kind && drive.kind !== 'unknown'}<span class="note">{t(`disk_${drive.kind}`)}</span>{/if}
       {#if drive}<code>{drive.data_dir}</code>{/if}
     </p>
     {#if drive && !hasFailed}

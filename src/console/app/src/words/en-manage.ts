@@ -49,6 +49,9 @@ export const manage = {
   join_revoke: 'Revoke the token',
 
   disk: 'Disk {id}',
+  disk_hdd: 'Hard disk',
+  disk_ssd: 'SSD',
+  disk_metadata: 'SSD for metadata',
   disk_ok: 'ok',
   disk_failed: 'failed',
   disk_full: 'full',

@@ -46,6 +46,9 @@ export const manage = {
   join_revoke: '토큰 해제',
 
   disk: '디스크 {id}',
+  disk_hdd: '하드 디스크',
+  disk_ssd: 'SSD',
+  disk_metadata: '메타데이터 전용 SSD',
   disk_ok: '정상',
   disk_failed: '고장',
   disk_full: '가득 참',
