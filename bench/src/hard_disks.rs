@@ -1,12 +1,13 @@
 //! Measures Onggi and MinIO on model hard disks: rates, seeks and flushes, and what clients see while a disk hangs.
 //! Owns: the loads and their order. Each server gets new disks, so that all their seeks are its own.
 //! Does not own: the model (`timing`), its block device (`device`, `fuse`), the disks' processes (`disk_set`), the
-//! servers (`disks::server`), the table (`report`).
+//! servers (`disks::server`), the table (`report`), the trials of SSDs (`ssds`).
 
 mod device;
 mod disk_set;
 mod fuse;
 mod report;
+mod ssds;
 mod timing;
 
 use std::path::PathBuf;
@@ -71,6 +72,10 @@ pub struct HardDisksOptions {
     /// and the fast ones come last. May be repeated.
     #[arg(long = "hang", value_name = "DISK")]
     hangs: Vec<u8>,
+    /// Measure only what the --fast disks bring: small requests, against SSDs in place of the hard disks, and PUTs while the
+    /// last fast disk is added and then lost.
+    #[arg(long, conflicts_with_all = ["minio", "sizes", "hangs"])]
+    ssd_trials: bool,
 }
 
 #[derive(clap::Args)]
@@ -110,12 +115,19 @@ enum Trial {
     AllLoads,
     PutsDuringHang(u8),
     GetsDuringHang(u8),
+    SmallRequests,
+    SmallRequestsOnSsds,
+    AddAndLoseSsd,
 }
 
 pub async fn run(options: &HardDisksOptions) -> anyhow::Result<Results> {
     let disks = options.disks + options.fast;
     ensure!(disks >= DISKS_MIN, "--disks and --fast must add up to at least {DISKS_MIN}");
     ensure!(options.hangs.iter().all(|disk| (1..=disks).contains(disk)), "--hang must be from 1 to {disks}");
+    ensure!(
+        !options.ssd_trials || options.disks >= DISKS_MIN && options.fast > 0,
+        "--ssd-trials needs --fast, and at least {DISKS_MIN} --disks"
+    );
     ensure!(rustix::process::geteuid().is_root(), "model disks are mounted loop devices: run this command as root");
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
@@ -150,10 +162,12 @@ async fn measure(options: &HardDisksOptions) -> anyhow::Result<Results> {
     let dir = options.dir.canonicalize().with_context(|| format!("find {}", options.dir.display()))?;
     let mut trials: Vec<Trial> =
         options.hangs.iter().flat_map(|disk| [Trial::PutsDuringHang(*disk), Trial::GetsDuringHang(*disk)]).collect();
-    if trials.is_empty() {
+    if options.ssd_trials {
+        trials.extend([Trial::SmallRequests, Trial::SmallRequestsOnSsds, Trial::AddAndLoseSsd]);
+    } else if trials.is_empty() {
         trials.push(Trial::AllLoads);
     }
-    let mut results = Results::default();
+    let (mut results, mut on_ssds) = (Results::default(), Results::default());
     for trial in trials {
         for (product, binary) in binaries.iter().cloned() {
             // MinIO spreads every object over all its disks, so a fast one beside hard disks would only widen the code.
@@ -162,14 +176,21 @@ async fn measure(options: &HardDisksOptions) -> anyhow::Result<Results> {
             {
                 continue;
             }
-            let disks = DiskSet::start(&dir, options.disks, fast)?;
-            let (dirs, settings) = (disks.mount_points(), options.settings.clone());
+            let (disks, results) = match trial {
+                Trial::SmallRequestsOnSsds => (DiskSet::start(&dir, 0, options.disks)?, &mut on_ssds),
+                _ => (DiskSet::start(&dir, options.disks, fast)?, &mut results),
+            };
+            let (mut dirs, settings) = (disks.mount_points(), options.settings.clone());
+            if matches!(trial, Trial::AddAndLoseSsd) {
+                dirs.pop();
+            }
             let setup = Setup { product, binary, dirs, settings, detects_devices: true };
-            if let Err(error) = run_trial(trial, &setup, disks, options, &mut results).await {
+            if let Err(error) = run_trial(trial, &setup, disks, options, results).await {
                 results.fail(product, &error);
             }
         }
     }
+    results.compare_with_ssds(on_ssds);
     Ok(results)
 }
 
@@ -188,6 +209,8 @@ async fn run_trial(
         Trial::AllLoads => machine.all_loads(&options.sizes).await,
         Trial::PutsDuringHang(disk) => machine.puts_during_hang(disk).await,
         Trial::GetsDuringHang(disk) => machine.gets_during_hang(disk).await,
+        Trial::SmallRequests | Trial::SmallRequestsOnSsds => machine.small_requests().await,
+        Trial::AddAndLoseSsd => machine.add_and_lose_ssd().await,
     }
 }
 

@@ -17,6 +17,7 @@ use anyhow::Context;
 pub use client::{Client, Request};
 pub use report::Report;
 pub use stored::StoredObjects;
+pub use workload::Kind;
 
 use crate::endpoint::Endpoint;
 use crate::process::ProcessCounters;
@@ -44,7 +45,7 @@ pub struct S3Options {
 #[derive(Clone, clap::Args)]
 pub struct LoadOptions {
     #[arg(long, value_enum)]
-    pub operation: workload::Kind,
+    pub operation: Kind,
     /// Size of an object, also of one that is uploaded in parts.
     #[arg(long, default_value = "4096", value_parser = parse_bytes)]
     pub size: u64,
@@ -88,7 +89,7 @@ impl LoadOptions {
     /// A closed loop of PUTs. Nothing is cleaned up, because the server's data is deleted afterwards.
     pub fn of_puts(bucket: String, size: u64, concurrency: usize, duration: f64) -> Self {
         Self {
-            operation: workload::Kind::Put,
+            operation: Kind::Put,
             size,
             part_size: size,
             concurrency,

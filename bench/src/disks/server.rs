@@ -163,6 +163,23 @@ impl Server {
 
     /// Stops the server in order, and starts it again, so that it has no object in its own memory.
     pub async fn restart(&mut self) -> anyhow::Result<()> {
+        self.stop_and_spawn().await?;
+        self.wait_until_ready().await
+    }
+
+    /// Restarts Onggi with one more disk. Returns as soon as it answers.
+    pub async fn add_disk(&mut self, dir: &Path) -> anyhow::Result<()> {
+        let data_dir = dir.join(self.product.name());
+        self.command.arg("--data-dir").arg(&data_dir);
+        self.data_dirs.push(data_dir);
+        if let Some(monitor) = &mut self.monitor {
+            monitor.data_dirs.clone_from(&self.data_dirs);
+        }
+        self.stop_and_spawn().await?;
+        self.wait_for_answer().await
+    }
+
+    async fn stop_and_spawn(&mut self) -> anyhow::Result<()> {
         let (begun, name) = (Instant::now(), self.product.name());
         kill_process(Pid::from_child(&self.process), Signal::TERM)?;
         while self.process.try_wait()?.is_none() {
@@ -170,7 +187,7 @@ impl Server {
             sleep(POLL).await;
         }
         self.process = self.command.spawn().with_context(|| format!("start {name} again"))?;
-        self.wait_until_ready().await
+        Ok(())
     }
 
     async fn wait_until_ready(&mut self) -> anyhow::Result<()> {
@@ -258,14 +275,14 @@ pub struct Monitor {
 }
 
 impl Monitor {
-    /// Waits until all disks are in use and all data has its copies. Returns `false` if the server does not report
-    /// copies.
+    /// Waits until all disks are in use, SSDs have the groups, and all data has its copies. Returns `false` if the server
+    /// does not report copies.
     async fn wait_for_copies(&self) -> anyhow::Result<bool> {
         let (begun, mut unreported, mut last) = (Instant::now(), 0, String::new());
         while begun.elapsed() < START_MAX {
             match self.status().await {
                 Ok(status) => {
-                    match (self.uses_all_disks(&status), has_all_copies(&status)) {
+                    match (self.uses_all_disks(&status) && are_groups_on_ssds(&status), has_all_copies(&status)) {
                         (true, Some(true)) => return Ok(true),
                         (true, None) if unreported == POLLS_WITHOUT_REPORT => return Ok(false),
                         (true, None) => unreported += 1,
@@ -277,12 +294,21 @@ impl Monitor {
             }
             sleep(POLL).await;
         }
-        bail!("onggi does not use all disks, or lacks copies, after {START_MAX:?}: {last}")
+        bail!("onggi has not settled on all disks, or lacks copies, after {START_MAX:?}: {last}")
     }
 
     /// Returns whether a lost disk was noticed and all data has its copies again.
     pub async fn is_rebuilt(&self) -> bool {
         self.status().await.is_ok_and(|status| !self.uses_all_disks(&status) && has_all_copies(&status) == Some(true))
+    }
+
+    /// Returns whether so many disks work, SSDs have the groups, and all data has its copies.
+    pub async fn is_settled_on(&self, disks: usize) -> bool {
+        self.status().await.is_ok_and(|status| {
+            working_disks(&status).len() == disks
+                && are_groups_on_ssds(&status)
+                && has_all_copies(&status) == Some(true)
+        })
     }
 
     pub async fn is_moving(&self) -> anyhow::Result<bool> {
@@ -327,6 +353,21 @@ impl Monitor {
     }
 }
 
+fn working_disks(status: &Value) -> Vec<&Value> {
+    status["drives"].as_array().into_iter().flatten().filter(|disk| disk["failure"].is_null()).collect()
+}
+
+/// Whether SSDs lead all groups, and have up to three replicas of each. `true` unless there are disks of both kinds.
+fn are_groups_on_ssds(status: &Value) -> bool {
+    let disks = working_disks(status);
+    let of_kind = |kind: &str| -> Vec<&Value> { disks.iter().copied().filter(|disk| disk["kind"] == kind).collect() };
+    let sum = |disks: &[&Value], field: &str| -> u64 { disks.iter().filter_map(|disk| disk[field].as_u64()).sum() };
+    let (hard, ssds) = (of_kind("hdd"), of_kind("ssd"));
+    let led = sum(&ssds, "groups_led");
+    let have_all = led > 0 && sum(&hard, "groups_led") == 0 && sum(&ssds, "groups") >= led * ssds.len().min(3) as u64;
+    hard.is_empty() || ssds.is_empty() || have_all
+}
+
 /// Whether no volume is moving and any disk may fail without a loss. `None` if the status does not say so.
 fn has_all_copies(status: &Value) -> Option<bool> {
     let safety = &status["safety"];
@@ -337,7 +378,19 @@ fn has_all_copies(status: &Value) -> Option<bool> {
 mod tests {
     use serde_json::json;
 
-    use super::has_all_copies;
+    use super::{are_groups_on_ssds, has_all_copies};
+
+    #[test]
+    fn groups_are_on_the_ssds_when_these_have_and_lead_all_of_them() {
+        let of = |disks: &[(&str, u64, u64)]| {
+            let disks =
+                disks.iter().map(|(kind, groups, led)| json!({"kind": kind, "groups": groups, "groups_led": led}));
+            let disks: Vec<_> = disks.collect();
+            are_groups_on_ssds(&json!({"drives": disks}))
+        };
+        assert!(of(&[("hdd", 4, 4)]) && of(&[("hdd", 4, 0), ("ssd", 4, 2), ("ssd", 4, 2)]));
+        assert!(!of(&[("hdd", 4, 1), ("ssd", 4, 3)]) && !of(&[("hdd", 4, 0), ("ssd", 4, 4), ("ssd", 3, 0)]));
+    }
 
     #[test]
     fn copies_are_complete_when_nothing_moves_and_a_disk_may_fail() {

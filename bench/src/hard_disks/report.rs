@@ -21,6 +21,8 @@ struct Row {
     load: String,
     onggi: Option<Figures>,
     minio: Option<Figures>,
+    /// Onggi with SSDs in place of the hard disks.
+    ssds_alone: Option<Figures>,
 }
 
 #[derive(Clone, Copy, Serialize)]
@@ -69,14 +71,26 @@ impl Results {
     /// Also prints the rate at once, because the whole table takes minutes.
     pub fn add(&mut self, product: Product, load: &str, figures: Figures) {
         eprintln!("{}: {load}: {:.1} per second", product.name(), figures.per_second);
+        match product {
+            Product::Onggi => self.row(load).onggi = Some(figures),
+            Product::Minio => self.row(load).minio = Some(figures),
+        }
+    }
+
+    /// Takes Onggi's figures of another run as those on SSDs alone.
+    pub fn compare_with_ssds(&mut self, alone: Self) {
+        for row in alone.rows {
+            self.row(&row.load).ssds_alone = row.onggi;
+        }
+        self.failures.extend(alone.failures);
+    }
+
+    fn row(&mut self, load: &str) -> &mut Row {
         let at = self.rows.iter().position(|row| row.load == load).unwrap_or(self.rows.len());
         if at == self.rows.len() {
-            self.rows.push(Row { load: load.into(), onggi: None, minio: None });
+            self.rows.push(Row { load: load.into(), onggi: None, minio: None, ssds_alone: None });
         }
-        match product {
-            Product::Onggi => self.rows[at].onggi = Some(figures),
-            Product::Minio => self.rows[at].minio = Some(figures),
-        }
+        &mut self.rows[at]
     }
 
     pub fn fail(&mut self, product: Product, error: &anyhow::Error) {
@@ -96,12 +110,15 @@ impl Results {
     }
 
     fn text(&self) -> String {
-        let heading = ["", "", "op/s", "MiB/s", "seeks/op", "flushes/op", "failed", "longest s", "÷ MinIO"];
+        let other = if self.rows.iter().any(|row| row.ssds_alone.is_some()) { "÷ SSDs alone" } else { "÷ MinIO" };
+        let heading = ["", "", "op/s", "MiB/s", "seeks/op", "flushes/op", "failed", "longest s", other];
         let mut table = Table::new(&heading);
         for row in &self.rows {
-            let ratio = row.onggi.zip(row.minio).map(|(onggi, minio)| onggi.per_second / minio.per_second);
+            let ratio =
+                row.onggi.zip(row.minio.or(row.ssds_alone)).map(|(onggi, other)| onggi.per_second / other.per_second);
             let ratio = ratio.filter(|ratio| ratio.is_finite()).map(|ratio| format!("{ratio:.2}"));
-            for (server, figures, ratio) in [("Onggi", row.onggi, ratio), ("MinIO", row.minio, None)] {
+            let lines = [("Onggi", row.onggi, ratio), ("MinIO", row.minio, None), ("SSDs alone", row.ssds_alone, None)];
+            for (server, figures, ratio) in lines {
                 let Some(figures) = figures else { continue };
                 let names = [row.load.clone(), server.to_owned()];
                 table.row(names.into_iter().chain(figures.cells()).chain(ratio).collect());

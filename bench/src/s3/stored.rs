@@ -44,6 +44,12 @@ impl StoredObjects {
         measure(endpoint, &Arc::new(self.workload.shuffled_first_gets()), &self.options).await
     }
 
+    /// Measures HEADs or LISTs of random objects.
+    pub async fn read(&self, endpoint: &Endpoint, operation: Kind) -> anyhow::Result<Report> {
+        let options = LoadOptions { operation, ..self.options.clone() };
+        measure(endpoint, &Arc::new(self.workload.reads(operation)), &options).await
+    }
+
     pub fn count(&self) -> u64 {
         self.workload.stored()
     }

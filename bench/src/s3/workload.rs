@@ -100,6 +100,11 @@ impl Workload {
         }
     }
 
+    /// Like `gets` of all objects, with another operation that reads them.
+    pub fn reads(&self, kind: Kind) -> Self {
+        Self { kind, ..self.gets(u64::MAX) }
+    }
+
     /// Like `gets`, but reads each of these objects once.
     pub fn first_gets(&self, objects: Range<u64>) -> Self {
         Self { next_once: AtomicU64::new(objects.start), reads_once: true, ..self.gets(objects.end) }
