@@ -126,7 +126,7 @@ impl MetadataClient {
         T: Send + 'static,
         Q: Fn(&dyn MetadataView) -> Result<T> + Send + Sync + 'static,
     {
-        reader::unboxed(self.inner.reader.own_copy()?.answer(reader::boxed(query)).await)
+        reader::unboxed(self.inner.reader.own_copy()?.answer(&self.inner.reader, reader::boxed(query)).await)
     }
 
     /// Like `read`, for several queries on the same state, such as the pages of a listing.

@@ -34,7 +34,7 @@ use crate::chunk_store::index_store::RocksIndexStore;
 use crate::chunk_store::prefetch::PrefetchQueue;
 use crate::chunk_store::reader::Caching;
 use crate::chunk_store::store::{Store, on_blocking_thread};
-use crate::disk::Health;
+use crate::disk::{Health, Work};
 use crate::env::{Environment, spawn_blocking};
 use crate::error::{ErrorKind, Result};
 use crate::id::{BlobId, ChunkId};
@@ -172,7 +172,7 @@ impl ChunkStore {
             },
             caching => caching,
         };
-        self.blocking(move |store| {
+        self.blocking_as(Work::ChunkRead, move |store| {
             let _reading = store.poison.reading();
             store.read_with(chunk, range, caching)
         })
@@ -182,7 +182,7 @@ impl ChunkStore {
     /// Like `read`, but from `start` to the end of the chunk, and past the page cache: repairs read each chunk once.
     pub async fn read_from(&self, chunk: ChunkId, start: u32) -> Result<Bytes> {
         self.wake.was_read_by_repair.store(true, Ordering::Relaxed);
-        self.blocking(move |store| store.read_from(chunk, start)).await
+        self.blocking_as(Work::ChunkRead, move |store| store.read_from(chunk, start)).await
     }
 
     /// Returns the number and payload bytes of the durable chunks of each blob, in order. Replicas compare them with
@@ -242,8 +242,21 @@ impl ChunkStore {
     }
 
     async fn blocking<T: Send + 'static>(&self, work: impl FnOnce(&Store) -> Result<T> + Send + 'static) -> Result<T> {
+        self.blocking_as(Work::ChunkWrite, work).await
+    }
+
+    async fn blocking_as<T: Send + 'static>(
+        &self,
+        kind: Work,
+        work: impl FnOnce(&Store) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let turn = self.store.poison.turn(kind).await;
         let store = self.store.clone();
-        on_blocking_thread(move || work(&store)).await
+        on_blocking_thread(move || {
+            let _turn = turn;
+            work(&store)
+        })
+        .await
     }
 }
 

@@ -3,6 +3,7 @@
 mod calls;
 mod health;
 mod kind;
+pub(crate) mod threads;
 
 use std::fmt;
 use std::io::IoSlice;
@@ -16,6 +17,7 @@ pub use calls::{Activity, Pending};
 pub use health::Poison;
 pub use health::{Health, HealthStatus, Reserve, WriteFor};
 pub use kind::rotates;
+pub use threads::{Turn, Work};
 
 pub struct Disk {
     identity: Identity,

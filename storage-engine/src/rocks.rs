@@ -27,7 +27,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use rocksdb::ReadTier;
 
-use crate::disk::Poison;
+use crate::disk::{Poison, Work};
 use crate::env::{FileSystem, ProcessLock, RealDisk, spawn_blocking};
 use crate::error::{Error, ErrorKind, Result};
 
@@ -207,7 +207,11 @@ impl Rocks {
             return Ok(value);
         }
         let key = Bytes::copy_from_slice(key);
-        self.blocking(move |rocks| rocks.get(cf, &key)).await
+        self.blocking(move |rocks| {
+            let _reading = rocks.inner.poison.reading();
+            rocks.get(cf, &key)
+        })
+        .await
     }
 
     /// Returns `None` if the answer needs the disk, and after an error, which a blocking read meets again and reports.
@@ -220,8 +224,13 @@ impl Rocks {
         &self,
         work: impl FnOnce(&Self) -> Result<T> + Send + 'static,
     ) -> Result<T> {
+        let turn = self.inner.poison.turn(Work::Database).await;
         let rocks = self.clone();
-        match spawn_blocking(move || work(&rocks)).await {
+        let task = spawn_blocking(move || {
+            let _turn = turn;
+            work(&rocks)
+        });
+        match task.await {
             Ok(result) => result,
             Err(join) => Err(Error::new(ErrorKind::Internal, "run on a blocking thread").with_source(join)),
         }

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use onggi_storage_engine::env::spawn_waiting;
 use onggi_storage_engine::format::Record;
 
+use crate::blocking;
 use crate::client::Route;
 use crate::client::proposer::Attempts;
 use crate::client::remote_view::RemoteView;
@@ -56,7 +56,7 @@ pub(crate) enum CurrentView {
 
 impl CurrentView {
     /// Runs `query` on it: at once if memory can answer, otherwise on a thread that may block.
-    pub async fn answer(self, query: Query) -> Result<Answer> {
+    pub async fn answer(self, reader: &Reader, query: Query) -> Result<Answer> {
         let view = match self {
             Self::Remote(view) => Self::Remote(view),
             Self::Here(view) => match InMemoryView::new(view).answer(&*query) {
@@ -64,10 +64,13 @@ impl CurrentView {
                 Err(view) => Self::Here(view),
             },
         };
+        let is_here = view.is_here();
         let view = view.into_boxed();
-        spawn_waiting(move || query(&*view))
-            .await
-            .map_err(|panic| Error::caused_by(ErrorKind::Internal, "read metadata", panic))?
+        reader.on_thread(is_here, move || query(&*view)).await
+    }
+
+    pub fn is_here(&self) -> bool {
+        matches!(self, Self::Here(_))
     }
 
     /// Its reads block, on the disk or on another node.
@@ -98,11 +101,11 @@ impl Reader {
             let mut restarts = 0;
             loop {
                 let view = self.view(route).await?;
-                let (is_here, may_restart) = (matches!(view, CurrentView::Here(_)), restarts < RESTARTS_MAX);
+                let (is_here, may_restart) = (view.is_here(), restarts < RESTARTS_MAX);
                 restarts += 1;
                 let answer = tokio::select! {
                     biased;
-                    answer = view.answer(query.clone()) => answer,
+                    answer = view.answer(self, query.clone()) => answer,
                     () = self.until_aside(route), if is_here && may_restart => continue,
                 };
                 match answer {
@@ -130,15 +133,29 @@ impl Reader {
         Some(answer)
     }
 
-    /// Returns when this node's replica leaves reads to the others. Run it beside a read of that replica.
-    async fn until_aside(&self, route: Route) {
+    /// Runs a query that may wait for this node's disk, if `is_here`, or else for another node.
+    pub async fn on_thread<T: Send + 'static>(
+        &self,
+        is_here: bool,
+        query: impl FnOnce() -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let turn = if is_here { Some(self.routing.groups.system().query_turn().await) } else { None };
+        blocking::run_on_view("read metadata", move || {
+            let _turn = turn;
+            query()
+        })
+        .await
+    }
+
+    /// Returns when this node's replica leaves reads to the others, or has failed. Run it beside a read of that replica.
+    pub async fn until_aside(&self, route: Route) {
         let group = match route {
             Route::System => GroupId::SYSTEM,
             Route::Owner(owner) => self.routing.placement.group_of(owner),
         };
         tokio::time::sleep(SLOW_CHECK_INTERVAL).await;
         let _reading = self.routing.groups.system().reading();
-        while !self.routing.local_group(group).is_ok_and(|here| here.stands_aside()) {
+        while self.routing.local_group(group).is_ok_and(|here| !here.stands_aside()) {
             tokio::time::sleep(SLOW_CHECK_INTERVAL).await;
         }
     }

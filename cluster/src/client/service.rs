@@ -102,17 +102,26 @@ impl MetadataService {
     async fn get(self: Arc<Self>, payload: Bytes) -> Result<Payload> {
         let GetRequest { view, key } = Record::from_bytes(&payload)?;
         let view = self.views.get(view)?;
-        let _reading = self.routing.groups.system().reading();
-        let value = blocking::run("read metadata", move || view.get(&key)).await?;
+        let value = self.read(move || view.get(&key)).await?;
         Ok(vec![GetAnswer { value: value.map(Vec::from) }.to_bytes()])
     }
 
     async fn scan(self: Arc<Self>, payload: Bytes) -> Result<Payload> {
         let request: ScanRequest = Record::from_bytes(&payload)?;
         let view = self.views.get(request.view)?;
-        let _reading = self.routing.groups.system().reading();
-        let answer = blocking::run("read metadata", move || page(&*view, &request, PAGE_BYTES)).await?;
+        let answer = self.read(move || page(&*view, &request, PAGE_BYTES)).await?;
         Ok(vec![answer.to_bytes()])
+    }
+
+    async fn read<T: Send + 'static>(&self, work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+        let system = self.routing.groups.system();
+        let turn = system.query_turn().await;
+        let _reading = system.reading();
+        blocking::run("read metadata", move || {
+            let _turn = turn;
+            work()
+        })
+        .await
     }
 
     async fn close_view(self: Arc<Self>, payload: Bytes) -> Result<Payload> {

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use onggi_storage_engine::disk::Pending;
+use onggi_storage_engine::disk::{Pending, Turn, Work};
 use onggi_storage_engine::env::spawn;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
@@ -28,6 +28,11 @@ impl Group {
     /// Must be held while a read of the records waits for the disk, so that a disk that hangs is noticed without writes.
     pub fn reading(&self) -> Pending<'_> {
         self.disk.poison().reading()
+    }
+
+    /// Waits until one more query may wait for the disk on a thread.
+    pub async fn query_turn(&self) -> Turn {
+        self.disk.poison().turn(Work::Query).await
     }
 
     pub(super) fn lets_others_stand(&self) -> bool {

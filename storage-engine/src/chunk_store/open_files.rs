@@ -75,7 +75,10 @@ impl OpenFiles {
     pub fn remove(&self, extent: ExtentId) {
         let mut cache = lock(&self.cache);
         cache.removals += 1;
-        cache.files.remove(&extent);
+        let removed = cache.files.remove(&extent);
+        // Closing a removed file frees its blocks, which waits for the disk, and async threads take this lock.
+        drop(cache);
+        drop(removed);
     }
 
     pub fn path(&self, extent: ExtentId) -> PathBuf {

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::disk::NAME;
 use crate::disk::calls::{Activity, Calls, Pending};
+use crate::disk::threads::{Threads, Turn, Work};
 use crate::env::{Clock, FileSystem, OpenMode, Task, spawn_blocking};
 use crate::error::{Context, Error, ErrorKind, Result, names_damaged_database};
 
@@ -305,6 +306,7 @@ struct PoisonState {
     /// Set by any cause that is the disk's own, except for a hang.
     has_error: AtomicBool,
     calls: Calls,
+    threads: Threads,
     hangs: CancellationToken,
 }
 
@@ -375,6 +377,11 @@ impl Poison {
     /// Like `pending`, for a read, which may take any time.
     pub fn reading(&self) -> Pending<'_> {
         self.inner.calls.begin(false)
+    }
+
+    /// Waits until one more thread may do such work on this disk.
+    pub async fn turn(&self, work: Work) -> Turn {
+        self.inner.threads.turn(work).await
     }
 
     /// Returns what the disk did since the last call. Only one task may call this, at regular intervals.

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::oneshot::{self, error::TryRecvError};
-use tokio::time::{Instant, advance};
+use tokio::time::{Instant, advance, timeout};
 
+use crate::disk::threads::THREADS_MAX;
 use crate::env::simulated_disk::{Fuse, SimulatedDisk};
 use crate::env::{Clock, Environment, SystemClock};
 use crate::error::{Error, ErrorKind, Result};
@@ -157,6 +158,24 @@ async fn whoever_waits_for_a_chunk_gets_an_error() {
     }
     assert!(bench.append(0).await.expect("is told").is_err(), "all stores on the disk have failed");
     bench.release();
+}
+
+#[test]
+fn callers_that_give_up_do_not_take_the_threads_of_other_disks() {
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_time().max_blocking_threads(2 * THREADS_MAX).build();
+    runtime.expect("a runtime").block_on(async {
+        let (hanging, other) = (Bench::new().await, Bench::new().await);
+        let (chunk, payload) = (BlobId::new(OwnerKey(1), 1, 1).chunk(0), vec![Bytes::from_static(b"chunk")]);
+        let appended = [hanging.engine.chunk_store().append(chunk, payload.clone()).await.expect("appends")];
+        hanging.fs.hold_syncs.store(true, Ordering::SeqCst);
+        for _ in 0..3 * THREADS_MAX {
+            let _given_up = timeout(Duration::ZERO, hanging.engine.chunk_store().sync(&appended)).await;
+        }
+        let elsewhere = timeout(Duration::from_secs(20), other.engine.chunk_store().append(chunk, payload)).await;
+        hanging.release();
+        elsewhere.expect("gets a thread").expect("appends");
+    });
 }
 
 /// Many syncs one after the other may take long together.

@@ -1,0 +1,40 @@
+//! Limits how many threads for blocking work wait for one disk.
+//! All disks of a process share 512 such threads, and a caller that gives up leaves its thread behind. Without a limit,
+//! one disk that hangs would take them all, and stop the others.
+
+use std::sync::Arc;
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// For each kind of work. That is twice the queue of a SATA disk.
+pub(crate) const THREADS_MAX: usize = 64;
+
+/// Each kind has its own threads, so that no write queues behind reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Work {
+    /// Also looks at the chunk index, which writes need.
+    ChunkWrite,
+    ChunkRead,
+    Database,
+    Query,
+}
+
+/// The right to one thread. Move it into the work, so that it lasts as long as the thread is taken.
+pub struct Turn {
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
+pub(super) struct Threads([Arc<Semaphore>; 4]);
+
+impl Default for Threads {
+    fn default() -> Self {
+        Self(std::array::from_fn(|_| Arc::new(Semaphore::new(THREADS_MAX))))
+    }
+}
+
+impl Threads {
+    pub async fn turn(&self, work: Work) -> Turn {
+        // The semaphores are never closed.
+        Turn { _permit: self.0[work as usize].clone().acquire_owned().await.ok() }
+    }
+}
