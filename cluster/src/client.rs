@@ -6,6 +6,7 @@
 mod admission;
 pub mod bucket_steps;
 pub mod disk_roles;
+mod held_view;
 pub(crate) mod placement;
 mod proposer;
 mod reader;
@@ -33,7 +34,7 @@ use crate::metadata::outcome::Outcome;
 use crate::metadata::view::MetadataView;
 
 pub(crate) use admission::Admission;
-pub use remote_view::HeldView;
+pub use held_view::HeldView;
 pub(crate) use routing::Routing;
 pub(crate) use service::with_metadata_handlers;
 
@@ -131,7 +132,7 @@ impl MetadataClient {
 
     /// Like `read`, for several queries on the same state, such as the pages of a listing.
     pub async fn hold(&self, route: Route) -> Result<HeldView> {
-        Ok(HeldView::new(self.inner.reader.view(route).await?.into_boxed()))
+        HeldView::open(self.inner.reader.clone(), route).await
     }
 
     /// Returns a state of the group that contains every change acknowledged before the call, by any node. Reading an

@@ -2,13 +2,11 @@
 //! Owns: fetching records in pages. Used only for groups without a replica on this node; every read is a round trip.
 
 use std::ops::{ControlFlow, Range};
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use onggi_storage_engine::env::{spawn_waiting, wait_for};
+use onggi_storage_engine::env::wait_for;
 use onggi_storage_engine::format::Record;
-use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use crate::client::routing::Routing;
@@ -129,29 +127,4 @@ pub(crate) fn page(view: &dyn MetadataView, request: &ScanRequest, bytes_max: us
         view.scan(range, &mut take)?
     }
     Ok(answer)
-}
-
-// Held view: one state of a group that does not change while it is read page by page.
-// Invariant: data that is deleted meanwhile stays on the disk until the view is dropped. A view on another node may be
-// closed there after half a minute without reads.
-
-pub struct HeldView {
-    view: Arc<Mutex<Box<dyn MetadataView + Send>>>,
-}
-
-impl HeldView {
-    pub(crate) fn new(view: Box<dyn MetadataView + Send>) -> Self {
-        Self { view: Arc::new(Mutex::new(view)) }
-    }
-
-    pub async fn read<T, Q>(&self, query: Q) -> Result<T>
-    where
-        T: Send + 'static,
-        Q: FnOnce(&dyn MetadataView) -> Result<T> + Send + 'static,
-    {
-        let view = self.view.clone();
-        spawn_waiting(move || query(&**view.lock()))
-            .await
-            .map_err(|panic| Error::caused_by(ErrorKind::Internal, "read metadata", panic))?
-    }
 }

@@ -14,6 +14,7 @@ use onggi_storage_engine::env::spawn;
 use crate::access::standing;
 use crate::drive::DriveService;
 use crate::drive::actor::{Actor, Renaming};
+use crate::drive::feed::version_of;
 use crate::drive::name::path_text;
 use crate::drive::rewind::BRAKE;
 use crate::error::{Error, Result};
@@ -236,14 +237,15 @@ impl DriveService {
     async fn copy_in_steps(&self, actor: &Actor, from: At, to: TreePath, rename: Option<AutoRename>) -> Result<Entry> {
         let tree = self.read(actor, |_, tree| Ok(tree)).await?;
         let moment = self.metadata.hold(actor.principal.owner_key()).await?;
+        let mut moment = moment.with_version(move |view| version_of(view, tree));
         let found = moment.read(move |view| tree::query::find(view, tree, &from)).await?;
         let folder = found.ok_or(Error::Refused(Refusal::NoSuchEntry))?.record.id;
-        let original = Original { moment, tree, folder };
+        let mut original = Original { moment, tree, folder };
         let copy = match self.change(actor, TreeChange::BeginCopy { from: folder, to, rename }).await? {
             Outcome::CopyBegun { copy } => copy,
             outcome => return Err(Error::unexpected(outcome)),
         };
-        let copied = self.fill_and_link(actor, &original, copy).await;
+        let copied = self.fill_and_link(actor, &mut original, copy).await;
         if copied.is_err()
             && let Err(error) = self.drop_copy(actor, copy).await
         {
@@ -252,7 +254,7 @@ impl DriveService {
         copied
     }
 
-    async fn fill_and_link(&self, actor: &Actor, original: &Original, copy: EntryId) -> Result<Entry> {
+    async fn fill_and_link(&self, actor: &Actor, original: &mut Original, copy: EntryId) -> Result<Entry> {
         let (tree, folder, mut after) = (original.tree, original.folder, None);
         loop {
             let read = move |view: &dyn MetadataView| tree::query::originals(view, tree, folder, after, STEP_ENTRIES);

@@ -65,6 +65,11 @@ pub struct Page {
     pub has_more: bool,
 }
 
+/// Returns a number that rises with each change of an entry. A copy counts only once it is linked.
+pub(super) fn version_of(view: &dyn MetadataView, tree: TreeSpace) -> ClusterResult<u64> {
+    Ok(tree::query::tree(view, tree.0.owner, tree.0.bucket)?.map_or(0, |record| record.seq))
+}
+
 impl DriveService {
     /// Returns the first page.
     pub async fn list(&self, actor: &Actor, folder: At, recursive: bool, limit: usize) -> Result<Page> {
@@ -85,6 +90,7 @@ impl DriveService {
     ) -> Result<(Entry, ChildrenPages)> {
         let (tree, member) = (self.read_within(actor, |_, reach| Ok(reach.tree)).await?, actor.member.clone());
         let moment = self.metadata.hold(actor.principal.owner_key()).await?;
+        let mut moment = moment.with_version(move |view| version_of(view, tree));
         let found = moment.read(move |view| {
             let reach =
                 member.as_ref().map_or(Ok(Some(Reach::own(tree))), |member| Reach::of_member(view, tree, member))?;
@@ -102,7 +108,7 @@ impl DriveService {
             }
             Ok((entries, page.next))
         };
-        let pages = stream::try_unfold((moment, Some(None)), move |(moment, next)| {
+        let pages = stream::try_unfold((moment, Some(None)), move |(mut moment, next)| {
             let read = read.clone();
             async move {
                 let Some(after) = next else { return Ok(None) };

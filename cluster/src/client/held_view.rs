@@ -1,0 +1,113 @@
+//! Held view: one state of a group that does not change while it is read page by page.
+//! Owns: leaving a disk that hangs. Other replicas have only their current state, so the view moves there only if its
+//! reader cannot tell: nothing was read yet, or the reader's version of the records is the same.
+//! Invariant: data that is deleted meanwhile stays on the disk until the view is dropped. A view on another node may be
+//! closed there after half a minute without reads.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join;
+use parking_lot::Mutex;
+use tokio::time::sleep;
+
+use crate::client::Route;
+use crate::client::reader::{CurrentView, Reader};
+use crate::error::{Error, ErrorKind, Result};
+use crate::metadata::view::MetadataView;
+
+/// How long a read waits for a disk that is known to be slow. Giving up may cost the reader all earlier pages.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// How often one read moves to another replica.
+const MOVES_MAX: u32 = 2;
+
+type Version = Arc<dyn Fn(&dyn MetadataView) -> Result<u64> + Send + Sync>;
+
+pub struct HeldView {
+    reader: Reader,
+    route: Route,
+    source: Source,
+    version: Option<Version>,
+    /// The version that earlier reads have seen; 0 if there is no way to tell it.
+    seen: Option<u64>,
+}
+
+struct Source {
+    view: Arc<Mutex<Box<dyn MetadataView + Send>>>,
+    is_here: bool,
+}
+
+impl Source {
+    fn of(view: CurrentView) -> Self {
+        let is_here = view.is_here();
+        Self { view: Arc::new(Mutex::new(view.into_boxed())), is_here }
+    }
+}
+
+impl HeldView {
+    pub(crate) async fn open(reader: Reader, route: Route) -> Result<Self> {
+        let source = Source::of(reader.view(route).await?);
+        Ok(Self { reader, route, source, version: None, seen: None })
+    }
+
+    /// Lets the view move between two reads. `version` must change with everything that they read. Call it before the
+    /// first one.
+    #[must_use]
+    pub fn with_version(self, version: impl Fn(&dyn MetadataView) -> Result<u64> + Send + Sync + 'static) -> Self {
+        let version: Version = Arc::new(version);
+        Self { version: Some(version), ..self }
+    }
+
+    /// Fails with `Unavailable` if the state is out of reach. The caller may then begin again with a new view.
+    pub async fn read<T, Q>(&mut self, query: Q) -> Result<T>
+    where
+        T: Send + 'static,
+        Q: FnOnce(&dyn MetadataView) -> Result<T> + Clone + Send + 'static,
+    {
+        let mut moves_left = if self.seen.is_none() || self.version.is_some() { MOVES_MAX } else { 0 };
+        loop {
+            let attempt = query.clone();
+            let outcome = self.read_once(attempt).await;
+            match outcome {
+                Ok((version, answer)) => {
+                    self.seen = Some(version);
+                    return Ok(answer);
+                }
+                Err(error) if error.kind() == ErrorKind::Unavailable && moves_left > 0 => moves_left -= 1,
+                Err(error) => return Err(error),
+            }
+            let current = self.reader.view(self.route).await?;
+            self.source = Source::of(current);
+        }
+    }
+
+    async fn read_once<T, Q>(&self, query: Q) -> Result<(u64, T)>
+    where
+        T: Send + 'static,
+        Q: FnOnce(&dyn MetadataView) -> Result<T> + Send + 'static,
+    {
+        let (view, version, seen) = (self.source.view.clone(), self.version.clone(), self.seen);
+        let work = move || -> Result<(u64, T)> {
+            let locked = view.lock();
+            let view: &dyn MetadataView = &**locked;
+            let current = match version {
+                Some(version) => version(view)?,
+                None => 0,
+            };
+            if seen.is_some_and(|seen| seen != current) {
+                let context = "a disk stopped answering, and the records have changed on the others";
+                return Err(Error::new(ErrorKind::Unavailable, context));
+            }
+            let answer = query(view)?;
+            Ok((current, answer))
+        };
+        tokio::select! {
+            biased;
+            outcome = self.reader.on_thread(self.source.is_here, work) => outcome,
+            _ = join(sleep(PATIENCE), self.reader.until_aside(self.route)), if self.source.is_here => {
+                Err(Error::new(ErrorKind::Unavailable, "read metadata: the disk is slow or hangs"))
+            }
+        }
+    }
+}
