@@ -13,6 +13,7 @@ pub(crate) mod volume_choice;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use onggi_storage_engine::chunk_store::{Appended, ChunkStore};
@@ -34,6 +35,7 @@ use crate::data::repair::RepairQueue;
 use crate::data::replica_map::{Holder, ReplicaMap, ReplicaMapWatch, ReplicaSet};
 use crate::data::write::intakes::Intakes;
 use crate::data::write::open_blobs::OpenBlob;
+use crate::data::write::relocation::Backlog;
 use crate::data::write::replicated_blob::{Replica, ReplicatedBlob, Waited};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, ChunkId, NodeId, OwnerKey};
@@ -60,6 +62,8 @@ pub struct BlobWriter {
     next_chunk: u32,
     /// `None` while the body may still become part of the content.
     way: Option<Way>,
+    /// What is left to copy after a move to another volume.
+    backlog: Option<Box<Backlog>>,
     /// The plain size, if the stored bytes of a backup are written.
     restored_bytes: Option<u64>,
     /// Gets the blob if the writer is dropped with chunks that no commit can name. A restore has none, because its next
@@ -97,6 +101,7 @@ impl BlobWriter {
             bytes: 0,
             next_chunk: 0,
             way: None,
+            backlog: None,
             restored_bytes: None,
             abandoned: None,
         }
@@ -120,6 +125,9 @@ impl BlobWriter {
 
     /// Waits while too many chunks of this body are on their way. The writer cannot be used after an error.
     pub async fn push(&mut self, bytes: Bytes) -> Result<()> {
+        if self.is_copy_due() {
+            self.copy_backlog(relocation::TURN).await?;
+        }
         let chunk_bytes = self.options.chunk_bytes as usize;
         self.bytes += bytes.len() as u64;
         if !self.may_stay_inline() && self.way.is_none() {
@@ -188,7 +196,11 @@ impl BlobWriter {
         if self.pending_bytes > 0 {
             self.append_pending().await?;
         }
-        while let Some(Way::Replicated(way)) = &mut self.way {
+        loop {
+            if self.backlog.is_some() {
+                self.copy_backlog(Duration::MAX).await?;
+            }
+            let Some(Way::Replicated(way)) = &mut self.way else { break };
             let waited = way.sync(BlobLayout::of_body(self.blob.id(), self.bytes, chunk_bytes)).await?;
             let Waited::Move(other) = waited else { break };
             self.relocate(other).await?;
@@ -249,8 +261,7 @@ impl BlobWriter {
         if blob != self.blob.id() {
             self.blob.replace(blob);
         }
-        // The next attempt of a restore writes the same ID, so none of its IDs may be freed.
-        let may_move = self.restored_bytes.is_none() && matches!(set.holder, Holder::Volume(_));
+        let may_move = matches!(set.holder, Holder::Volume(_));
         self.way = Some(match self.destination.only_here(&set) {
             Some(chunks) => Way::Local(LocalBlob::new(chunks)),
             None => Way::Replicated(Box::new(ReplicatedBlob::begin(self.destination.clone(), set, may_move)?)),

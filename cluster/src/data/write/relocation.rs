@@ -1,11 +1,16 @@
 //! Moves a body in mid-upload to another volume, when it cannot become durable without a slow disk.
-//! Owns: copying the chunks that were sent, and the body's new ID. Does not own: when it moves (`replicated_blob`).
-//! Invariant: a body moves once at most. Its first ID is freed, so it must never get that ID again.
+//! Owns: the body's new ID, and copying the chunks that were sent, in turns with those that the client still sends.
+//! Does not own: when it moves (`replicated_blob`).
+//! Invariants: a body moves once at most. Its first ID is freed, so it must never get that ID again. It is not synced
+//! while it has a backlog.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
+use tokio::time::Instant;
 
+use crate::data::blob_changes::BlobLayout;
 use crate::data::garbage::FreedQueue;
 use crate::data::replica_map::{Holder, ReplicaSet};
 use crate::data::write::open_blobs::OpenBlob;
@@ -13,7 +18,11 @@ use crate::data::write::replicated_blob::ReplicatedBlob;
 use crate::data::write::{BlobWriter, Destination, Way, volume_choice};
 use crate::error::{Error, ErrorKind, Result};
 
-/// Protects the chunks that are being copied, and has them freed when it is dropped.
+/// How long the copy and the client each keep the other waiting.
+pub(super) const TURN: Duration = Duration::from_millis(250);
+
+/// Protects the chunks that are being copied, and has them freed when it is dropped. Those of a restore, which has no
+/// queue, are left to the sweep.
 struct FirstId {
     blob: OpenBlob,
     queue: Option<FreedQueue>,
@@ -27,30 +36,68 @@ impl Drop for FirstId {
     }
 }
 
+/// The chunks that a body had sent before it moved.
+pub(super) struct Backlog {
+    first: FirstId,
+    sent: BlobLayout,
+    from: Arc<ReplicaSet>,
+    copied: u32,
+    /// When the client last got its turn, and how many chunks the body had then.
+    paused_at: Instant,
+    paused_with: u32,
+}
+
+// The futures are boxed, because they are rare, and would enlarge that of every upload.
 impl BlobWriter {
-    /// Boxed, because it is rare, and would enlarge the future of every upload.
+    /// Sends further chunks to `to`. The earlier ones follow with `copy_backlog`.
     pub(super) fn relocate(&mut self, to: Arc<ReplicaSet>) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             let (Some(Way::Replicated(mut old)), Holder::Volume(volume)) = (self.way.take(), to.holder) else {
                 return Err(Error::new(ErrorKind::Internal, "only a body in a volume can move"));
             };
-            let (first, destination) = (self.blob.id(), self.destination.clone());
-            let (sent, from) = old.settle(first, self.options.chunk_bytes).await;
+            let (sent, from) = old.settle(self.blob.id(), self.options.chunk_bytes).await;
             // Encryption depends only on the part of the ID that stays, so the stored bytes remain valid.
-            let second = self.blob.also_as(first.moved_to(volume));
+            let second = self.blob.also_as(self.blob.id().moved_to(volume));
             // From here on, both IDs are freed if the move fails or is cancelled.
-            let _first = FirstId { blob: std::mem::replace(&mut self.blob, second), queue: self.abandoned.clone() };
-            let mut new = ReplicatedBlob::begin(destination.clone(), to, false)?;
-            for number in 0..sent.chunks() {
-                let bytes = sent.bytes_of_chunk(number);
-                let read =
-                    destination.reads.chunk_in(from.clone(), first.chunk(number), from.part_bytes(bytes), 0..bytes);
-                let payload =
-                    read.await.map_err(|error| Error::caused_by(ErrorKind::Unavailable, "move a body", error))?;
-                new.make_room().await?;
-                new.append(self.blob.id().chunk(number), vec![payload]);
-            }
+            let first = FirstId { blob: std::mem::replace(&mut self.blob, second), queue: self.abandoned.clone() };
+            let (paused_at, paused_with) = (Instant::now(), self.next_chunk);
+            self.backlog = Some(Box::new(Backlog { first, sent, from, copied: 0, paused_at, paused_with }));
+            let new = ReplicatedBlob::begin(self.destination.clone(), to, false)?;
             self.way = Some(Way::Replicated(Box::new(new)));
+            Ok(())
+        })
+    }
+
+    /// The client's turn is short, because the reply has to wait for whatever is left to copy at the end of the body.
+    pub(super) fn is_copy_due(&self) -> bool {
+        self.backlog
+            .as_ref()
+            .is_some_and(|backlog| self.next_chunk > backlog.paused_with || backlog.paused_at.elapsed() >= TURN)
+    }
+
+    /// Copies one chunk after the other, until all are on their way or `time` is over.
+    pub(super) fn copy_backlog(&mut self, time: Duration) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let (Some(backlog), Some(Way::Replicated(new))) = (&mut self.backlog, &mut self.way) else {
+                return Err(Error::new(ErrorKind::Internal, "only a body that has moved has chunks to copy"));
+            };
+            let begun = Instant::now();
+            while backlog.copied < backlog.sent.chunks() {
+                if begun.elapsed() >= time {
+                    backlog.paused_at = Instant::now();
+                    backlog.paused_with = self.next_chunk;
+                    return Ok(());
+                }
+                // Before the read, so that the body holds no more chunks in memory than any other.
+                new.make_room().await?;
+                let (number, bytes) = (backlog.copied, backlog.sent.bytes_of_chunk(backlog.copied));
+                let (chunk, part_bytes) = (backlog.first.blob.id().chunk(number), backlog.from.part_bytes(bytes));
+                let read = self.destination.reads.chunk_in(backlog.from.clone(), chunk, part_bytes, 0..bytes).await;
+                let payload = read.map_err(|error| Error::caused_by(ErrorKind::Unavailable, "move a body", error))?;
+                new.append(self.blob.id().chunk(number), vec![payload]);
+                backlog.copied += 1;
+            }
+            self.backlog = None;
             Ok(())
         })
     }

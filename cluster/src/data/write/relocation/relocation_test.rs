@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 use crate::data::DataKey;
 use crate::data::testing::test_nodes::{CHUNK_BYTES, OWNER, TestNodes, body, layout_of};
 use crate::error::Result;
-use crate::id::{NodeId, VolumeId};
+use crate::id::{BlobId, NodeId, VolumeId};
 use crate::metadata::volume::VolumeRecord;
 use crate::peer::{Caller, Handlers, Method, Payload};
 
@@ -94,6 +94,54 @@ async fn an_encrypted_body_moves_from_shards_to_copies_and_only_its_first_id_is_
         assert_eq!(Bytes::from(pieces.concat()), body);
         assert_eq!(freed_volumes(&nodes), [1]);
     }
+}
+
+/// Copying what was sent before the hang takes more than 8 s of simulated time.
+#[tokio::test(start_paused = true)]
+async fn the_client_goes_on_while_a_long_body_is_copied() {
+    let nodes = TestNodes::start(4, 3).await;
+    add_volume(&nodes, 1, &[2, 3], 0);
+    let body = body(46 * CHUNK_BYTES as usize + 1000, 1);
+    let mut writer = nodes.node(1).data.client().blob_writer(OWNER, false);
+    for (number, piece) in body.chunks(CHUNK_BYTES as usize).enumerate() {
+        if number == 40 {
+            sleep(Duration::from_secs(1)).await;
+            hang(&nodes, SLOW);
+            add_volume(&nodes, 2, &[2, 4], 0);
+            nodes.network.set_slow(&[SLOW]);
+            nodes.network.set_delay(Duration::from_millis(100)..=Duration::from_millis(100));
+        }
+        let pushed = timeout(Duration::from_secs(3), writer.push(body.slice_ref(piece))).await;
+        pushed.expect("does not wait for the whole copy").expect("goes on its way");
+    }
+    assert!(writer.backlog.as_ref().is_some_and(|backlog| backlog.copied > 0), "they take turns");
+    assert!(freed_volumes(&nodes).is_empty(), "the copy needs the first ID");
+    let layout = layout_of(&writer.finish().await.expect("is stored"));
+    for holder in [2, 4] {
+        assert_eq!(nodes.node(holder).stored(layout.blob).await, body);
+    }
+    assert_eq!(freed_volumes(&nodes), [1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_moves_and_frees_no_id_that_its_next_attempt_may_write() {
+    let nodes = TestNodes::start(4, 3).await;
+    add_volume(&nodes, 1, &[2, 3], 0);
+    hang(&nodes, SLOW);
+    let (body, blob) = (body(10_001, 1), BlobId::in_volume(OWNER, 1000, VolumeId(9), 7));
+    let restore = async {
+        let mut writer = nodes.node(1).data.client().restoring_writer(blob, 10_001, CHUNK_BYTES).expect("is valid");
+        writer.push(body.clone()).await.expect("goes on its way");
+        writer.finish().await.expect("is stored")
+    };
+    let (content, ()) = tokio::join!(restore, async {
+        sleep(Duration::from_secs(1)).await;
+        add_volume(&nodes, 2, &[2, 4], 0);
+        nodes.network.set_slow(&[SLOW]);
+    });
+    assert_eq!(layout_of(&content).blob, blob.moved_to(VolumeId(2)));
+    assert_eq!(nodes.node(4).stored(blob.moved_to(VolumeId(2))).await, body);
+    assert!(freed_volumes(&nodes).is_empty());
 }
 
 #[tokio::test(start_paused = true)]
