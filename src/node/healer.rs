@@ -33,6 +33,8 @@ const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 const REPLACEMENTS_MAX: u32 = 3;
 /// So does a disk that hangs so often. Each time, its data is rebuilt elsewhere.
 const RETURNS_MAX: u32 = 3;
+/// How long disks without a majority wait for a disk that has answered again to be closed, before they go on alone.
+const CLOSING_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Ailment {
@@ -95,9 +97,15 @@ impl Healer {
     async fn run(mut self) {
         loop {
             let goes_on = match self.host.roster().find(&self.data_dir) {
-                Some(node) if node.cluster.engine().disk().poison().has_only_hung() => self.await_return(node).await,
+                Some(node) if node.has_only_hung() => self.await_return(node).await,
                 Some(node) if node.is_in_use() => self.look_after(node).await,
-                Some(_given_up) => false,
+                Some(given_up) => {
+                    // A call that hung has failed in the end.
+                    if given_up.cluster.engine().disk().poison().hangs() {
+                        self.host.go_on_without(given_up.number());
+                    }
+                    false
+                }
                 None => self.bring_back().await,
             };
             if !goes_on {
@@ -106,17 +114,24 @@ impl Healer {
         }
     }
 
-    /// Opens a disk that has failed by a hang again, once all its calls have ended without an error.
+    /// Opens a disk that has failed by a hang again, once all its calls have ended without an error. If that is not
+    /// possible, the other disks take over where they have to.
     async fn await_return(&mut self, node: Arc<LocalNode>) -> bool {
         let poison = node.cluster.engine().disk().poison().clone();
         sleep(LOOK_INTERVAL).await;
         let (number, parts) = (node.number(), self.host.parts());
         // A takeover counts on the disk staying closed.
-        if self.returns >= RETURNS_MAX || parts.system.restart().is_cancelled() {
+        let is_restarting = || parts.system.restart().is_cancelled();
+        if is_restarting() {
             return false;
         }
         if poison.has_pending_calls() || !poison.has_only_hung() {
             return true;
+        }
+        if self.returns >= RETURNS_MAX {
+            self.host.report_idle(&self.data_dir, "it hung too often, and is not used until a restart".to_owned());
+            self.host.go_on_without(number);
+            return false;
         }
         self.returns += 1;
         self.host.roster().remove(&node);
@@ -124,14 +139,28 @@ impl Healer {
         parts.nodes.close(number);
         node.stop(&parts.nodes).await;
         drop(node);
-        let is_released = database::is_released(&self.data_dir).await;
-        if !is_released || !poison.has_only_hung() || parts.system.restart().is_cancelled() {
-            self.host.report_idle(&self.data_dir, "it hung, and is not used until a restart".to_owned());
+        // A request that began on this node keeps its disk open, a download for any time.
+        while !is_restarting() && timeout(CLOSING_MAX, database::is_released(&self.data_dir)).await != Ok(true) {
+            self.host.go_on_without(number);
+        }
+        if is_restarting() {
+            return false;
+        }
+        if !poison.has_only_hung() {
+            self.host.report_idle(&self.data_dir, "a write or sync has failed".to_owned());
+            self.host.go_on_without(number);
             return false;
         }
         match self.host.reopen(&self.data_dir).await {
             Ok(()) => tracing::info!(disk = %self.data_dir.display(), "a disk is in use again"),
-            Err(error) => self.host.report_idle(&self.data_dir, format!("{error:#}")),
+            Err(error) => {
+                let why = format!("{error:#}");
+                self.number = Some(number);
+                if !cures(&why) {
+                    self.go_on_without_it();
+                }
+                self.host.report_idle(&self.data_dir, why);
+            }
         }
         true
     }

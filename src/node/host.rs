@@ -382,8 +382,12 @@ impl Host {
             tracing::error!(node = number, disk, why, "a disk failed and is no longer used");
             node.mark_failed(&self.parts.nodes, why);
             let (nodes, lost) = (self.parts.nodes.clone(), node.number());
+            // The kernel lets no process start again while one of its threads waits for a disk, and until then it would
+            // answer nothing. So `healer` decides when the calls have ended.
+            if !node.has_only_hung() {
+                self.go_on_without(lost);
+            }
             spawn(async move { node.stop(&nodes).await });
-            self.go_on_without(lost);
         }
     }
 

@@ -306,9 +306,14 @@ impl LocalNode {
         self.failure.get().is_none()
     }
 
-    /// Returns why the disk accepts no writes until a restart.
+    /// Returns why the disk accepts no writes.
     pub fn failure(&self) -> Option<String> {
         self.failure.get().cloned().or_else(|| self.cluster.engine().disk().health().status().failed)
+    }
+
+    /// Whether the disk has failed only by a hang, so that it may be opened again (`healer`).
+    pub fn has_only_hung(&self) -> bool {
+        self.cluster.engine().disk().poison().has_only_hung()
     }
 
     /// Whether the disk has failed only for a shortage, or is about to get a new database (`healer`).

@@ -31,6 +31,9 @@ use crate::{alarms, clock, devices, host_reports, waiting};
 const START_PATIENCE: Duration = Duration::from_secs(10);
 const START_POLL: Duration = Duration::from_millis(20);
 
+/// A disk is named once a write has waited so long, even if it cannot be avoided.
+const STUCK_AFTER: Duration = Duration::from_secs(5);
+
 /// Progress of the start of the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
@@ -204,7 +207,10 @@ impl System for HostSystem {
         if working.is_empty() {
             let failed = |node: &LocalNode| {
                 let why = node.failure()?;
-                Some(format!("the disk failed and takes no writes until a restart: {why}"))
+                // `healer` notes the disk as idle if it gives up on it.
+                let returns = node.has_only_hung() && self.roster.why_idle(&node.data_dir).is_none();
+                let until = if returns { "it answers again" } else { "a restart" };
+                Some(format!("the disk failed and takes no writes until {until}: {why}"))
             };
             problems.extend(in_use.iter().filter_map(|node| failed(node)));
         }
@@ -277,6 +283,7 @@ impl System for HostSystem {
                 .chain(few_fast_disks(&cluster_safety))
                 .chain(nodes.iter().filter_map(|node| full_fast_disk(node)))
                 .chain(self.roster.serving().into_iter().flat_map(|serving| slow_disks(&serving, &nodes)))
+                .chain(nodes.iter().filter_map(|node| stuck_disk(node)))
                 .chain(nodes.iter().filter_map(|node| crowded_out(node)))
                 .chain(devices::warnings(nodes.iter().map(|node| (node.data_dir.as_path(), node.cluster.device()))))
                 .collect(),
@@ -455,6 +462,17 @@ fn slow_disks(seen_by: &LocalNode, here: &[Arc<LocalNode>]) -> Vec<String> {
         format!("the disk {disk} is slow or hangs, and is avoided until it recovers: check the disk and its cable")
     };
     slow.map(sentence).collect()
+}
+
+/// One of two disks, or most of several, never count as slow.
+fn stuck_disk(node: &LocalNode) -> Option<String> {
+    let waited = node.cluster.engine().disk().poison().write_wait();
+    let (disk, number, seconds) = (node.data_dir.display(), node.number().0, waited.as_secs());
+    (waited >= STUCK_AFTER && !node.is_slow() && node.failure().is_none()).then(|| {
+        format!(
+            "the disk {disk} (node {number}) has kept a write waiting for {seconds} s: check the disk and its cable"
+        )
+    })
 }
 
 /// The store's own data does not take a disk so far.

@@ -79,6 +79,11 @@ impl Calls {
         oldest
     }
 
+    /// Returns what `count_interval` last returned, or less if that write has ended.
+    pub fn intervals_waited(&self) -> u32 {
+        self.0.lock().pending.values().map(|call| call.intervals).max().unwrap_or(0)
+    }
+
     pub fn sample(&self) -> Activity {
         let mut state = self.0.lock();
         let mut activity = std::mem::take(&mut state.since_sample);
@@ -105,6 +110,7 @@ mod tests {
         tokio::time::advance(minute).await;
         assert_eq!(calls.sample(), Activity { read_age: 2, write_age: 1, ..Activity::default() });
         assert_eq!(calls.count_interval(), 1);
+        assert_eq!(calls.intervals_waited(), 1);
         drop((read, write, calls.begin(false)));
         assert_eq!(calls.sample(), Activity { longest_write: minute, served: 2, ..Activity::default() });
         assert_eq!((calls.sample(), calls.are_pending()), (Activity::default(), false));

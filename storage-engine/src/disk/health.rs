@@ -389,6 +389,11 @@ impl Poison {
         self.inner.calls.sample()
     }
 
+    /// Returns for how long the oldest write or sync has been waiting. Always 0 on the only disk.
+    pub fn write_wait(&self) -> Duration {
+        REFRESH_INTERVAL * self.inner.calls.intervals_waited()
+    }
+
     pub fn has_pending_calls(&self) -> bool {
         self.inner.calls.are_pending()
     }
