@@ -8,6 +8,7 @@ use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -54,6 +55,8 @@ struct Folder {
     /// Each disk of the machine has a task for sweeps, because any of them may leave. One at a time does them.
     sweeper: tokio::sync::Mutex<()>,
     threads: Arc<Semaphore>,
+    /// A request has waited in vain, and the disk has ended no work since.
+    is_late: AtomicBool,
 }
 
 /// What a thumbnail is of.
@@ -90,7 +93,8 @@ impl OnDisk {
     /// The folder is made when it is first needed, if its parent exists.
     pub fn new(path: PathBuf, budget: DiskBudget) -> Self {
         let threads = Arc::new(Semaphore::new(THREADS_MAX));
-        Self(Arc::new(Folder { path, budget, used_bytes: Mutex::default(), sweeper: Default::default(), threads }))
+        let (used_bytes, sweeper, is_late) = Default::default();
+        Self(Arc::new(Folder { path, budget, used_bytes, sweeper, threads, is_late }))
     }
 
     async fn blocking<T: Send + 'static>(
@@ -100,9 +104,24 @@ impl OnDisk {
         let (folder, permit) = (self.0.clone(), self.0.threads.clone().acquire_owned().await?);
         spawn_blocking(move || {
             let _permit = permit;
-            work(&folder)
+            let outcome = work(&folder);
+            folder.is_late.store(false, Ordering::Relaxed);
+            outcome
         })
         .await?
+    }
+
+    /// Like `blocking`, for a request. While the disk is late, the work is only begun, which shows when it is back.
+    async fn in_time<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Folder) -> Result<T, BoxError> + Send + 'static,
+    ) -> Result<T, BoxError> {
+        let was_late = self.0.is_late.load(Ordering::Relaxed);
+        let outcome = timeout(if was_late { Duration::ZERO } else { WAIT_MAX }, self.blocking(work)).await;
+        if outcome.is_err() && !was_late {
+            self.0.is_late.store(true, Ordering::Relaxed);
+        }
+        outcome?
     }
 
     pub(super) async fn get(
@@ -113,8 +132,7 @@ impl OnDisk {
         edge: u32,
     ) -> Option<Bytes> {
         let ((name, bound_to), key) = (names(file, source, edge), drive.thumbnail_box.clone());
-        let reading = self.blocking(move |folder| Ok(key.open(&bound_to, &folder.read(&name)?)?.into()));
-        timeout(WAIT_MAX, reading).await.ok()?.ok()
+        self.in_time(move |folder| Ok(Bytes::from(key.open(&bound_to, &folder.read(&name)?)?))).await.ok()
     }
 
     pub(super) async fn put(
@@ -127,8 +145,8 @@ impl OnDisk {
     ) {
         let ((name, bound_to), key, picture) =
             (names(file, source, edge), drive.thumbnail_box.clone(), picture.clone());
-        let writing = self.blocking(move |folder| Ok(folder.write(&name, &key.seal(&bound_to, &picture)?)?));
-        if let Err(error) = timeout(WAIT_MAX, writing).await.unwrap_or_else(|late| Err(late.into())) {
+        let writing = self.in_time(move |folder| Ok(folder.write(&name, &key.seal(&bound_to, &picture)?)?));
+        if let Err(error) = writing.await {
             tracing::info!(%error, "a thumbnail is kept in memory only");
         }
     }

@@ -100,11 +100,13 @@ async fn a_disk_that_hangs_keeps_few_threads_and_no_request() {
     rustix::fs::mknodat(rustix::fs::CWD, &pipe, rustix::fs::FileType::Fifo, rustix::fs::Mode::RWXU, 0).unwrap();
     let gets = (0..3 * THREADS_MAX).map(|_| hanging.get(&drive, &file, Source::Picture, 480));
     let found = timeout(30 * WAIT_MAX, futures::future::join_all(gets)).await;
+    let next = timeout(WAIT_MAX / 2, hanging.get(&drive, &file, Source::Picture, 480)).await;
     let threads = Arc::strong_count(&hanging.0) - 1;
     let writer = File::options().read(true).write(true).open(&pipe).unwrap();
     fs::remove_file(pipe).unwrap();
     drop(writer);
     assert_eq!((found, threads), (Ok(vec![None; 3 * THREADS_MAX]), THREADS_MAX));
+    assert_eq!(next, Ok(None), "later requests do not wait again");
     cluster.stop().await;
 }
 
