@@ -76,10 +76,9 @@ pub fn client<B: Body<Data: Send> + Send>(
     Ok(Client::builder(TokioExecutor::new()).build(https))
 }
 
-/// Returns `given`, or another disk of its machine if that one is lost: each has the certificate authority and the root
-/// credentials. The others are known if the server's settings are, from the environment or its file.
+/// Returns `given`, or another disk of its machine if that one is lost or hangs: each has the certificate authority and
+/// the root credentials. The others are known if the server's settings are, from the environment or its file.
 pub fn working_data_dir(given: PathBuf) -> PathBuf {
-    let works = |data_dir: &PathBuf| data_dir.join("drive.json").exists() && !has_failed(data_dir);
     if works(&given) {
         return given;
     }
@@ -89,7 +88,15 @@ pub fn working_data_dir(given: PathBuf) -> PathBuf {
     let disks = config.data_dirs();
     let is_given = |disk: &PathBuf| std::path::absolute(disk).ok() == std::path::absolute(&given).ok();
     let is_of_this_machine = disks.iter().any(is_given);
-    disks.into_iter().find(|disk| is_of_this_machine && works(disk)).unwrap_or(given)
+    disks.into_iter().find(|disk| is_of_this_machine && !is_given(disk) && works(disk)).unwrap_or(given)
+}
+
+/// Looks on another thread, because a disk that hangs would keep this one.
+fn works(data_dir: &Path) -> bool {
+    const WAIT_MAX: Duration = Duration::from_secs(2);
+    let (data_dir, (tell, told)) = (data_dir.to_owned(), std::sync::mpsc::channel());
+    let look = move || tell.send(data_dir.join("drive.json").exists() && !has_failed(&data_dir));
+    std::thread::Builder::new().spawn(look).is_ok() && told.recv_timeout(WAIT_MAX) == Ok(true)
 }
 
 /// Returns whether the disk answers with I/O errors. Some of its files may still be cached.
