@@ -311,7 +311,8 @@ impl Cluster {
     pub async fn hand_over(&self, limit: Duration) {
         let led = self.inner.groups.all().into_iter().filter(|group| group.is_leader());
         let handed_over = led.filter_map(|group| {
-            let others = group.voters().into_iter().filter(|voter| *voter != self.inner.node && self.is_up(*voter));
+            let is_able = |voter: &NodeId| *voter != self.inner.node && self.is_up(*voter) && !self.is_slow(*voter);
+            let others = group.voters().into_iter().filter(is_able);
             // Under load every voter lacks the last entries. It gets them, since the leader takes no new ones.
             let (_, successor) = others.filter_map(|voter| Some((group.entries_behind(voter)?, voter))).min()?;
             Some(async move { group.transfer_leader(successor, limit).await })
