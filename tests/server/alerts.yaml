@@ -120,6 +120,21 @@ tests:
           - exp_labels: { severity: ticket, instance: n1 }
             exp_annotations: { summary: "n1 takes 4.6 s for requests that carry no bytes: look at its disk" }
 
+  - name: one disk is slow again and again, one has spun up, and one has hung until it failed
+    interval: 1m
+    input_series:
+      - { series: 'onggi_drive_slow{instance="n1", node="1"}', values: "0x10 1x4 0x3 1x4 0x3 1x4 0x10" }
+      - { series: 'onggi_drive_slow{instance="n1", node="2"}', values: "0x30 1 0x10" }
+      - { series: 'onggi_drive_slow{instance="n1", node="3"}', values: "1x20 0x20" }
+      - { series: 'onggi_drive_failed{instance="n1", node="1"}', values: "0x41" }
+      - { series: 'onggi_drive_failed{instance="n1", node="3"}', values: "0x20 1x20" }
+    alert_rule_test:
+      - eval_time: 37m
+        alertname: OnggiDriveSlow
+        exp_alerts:
+          - exp_labels: { severity: ticket, instance: n1, node: 1 }
+            exp_annotations: { summary: "the disk of node 1 is slow or hangs, and is avoided: check the disk and its cable" }
+
   - name: a certificate ends, a clock is wrong, a node is not ready
     interval: 1m
     input_series:

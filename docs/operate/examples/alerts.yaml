@@ -81,6 +81,12 @@ groups:
         for: 15m
         labels: { severity: ticket }
         annotations: { summary: "{{ $labels.instance }} takes no requests: its /readyz says why" }
+      - alert: OnggiDriveSlow
+        # A share of the time: a disk that spins up is slow for seconds, and one that is dying comes and goes.
+        expr: avg_over_time(onggi_drive_slow[30m]) > 0.2 unless onggi_drive_failed == 1
+        for: 5m
+        labels: { severity: ticket }
+        annotations: { summary: "the disk of node {{ $labels.node }} is slow or hangs, and is avoided: check the disk and its cable" }
       - alert: OnggiSlow
         expr: histogram_quantile(0.9, sum by (instance, le) (rate(onggi_request_seconds_bucket{operation=~"HeadObject|DeleteObject"}[10m]))) > 1
         for: 10m
