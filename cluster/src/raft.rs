@@ -24,6 +24,7 @@ mod snapshot;
 mod snapshot_file;
 mod snapshot_install;
 mod snapshot_receive;
+mod snapshot_send;
 mod state_machine;
 mod stored_replica;
 pub(crate) mod work;

@@ -36,6 +36,13 @@ impl MetadataStore {
         self.rocks.write(batch.into_inner(), Durability::Unlogged).context("write metadata")
     }
 
+    /// Like `apply`, for one of many large batches. It waits for flushes and compactions, because RocksDB would otherwise
+    /// delay all writers, including the Raft logs.
+    pub fn apply_bulk(&self, batch: MetadataBatch) -> Result<()> {
+        self.rocks.wait_for_background(&[ColumnFamily::Metadata, ColumnFamily::InlinePayload]);
+        self.apply(batch)
+    }
+
     pub async fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         self.rocks.get_async(ColumnFamily::Metadata, key).await.context("read metadata")
     }
@@ -183,9 +190,14 @@ impl MetadataSnapshot {
         self.snapshot.get(ColumnFamily::InlinePayload, blob.as_bytes()).context("read inline payload")
     }
 
-    /// Scans payloads in the order of their blob ids. `range` is a range of encoded ids.
+    /// Scans forward, for a reader of many records that should push nothing out of the block cache.
+    pub fn scan_past_cache(&self, range: &KeyRange) -> Scan<'_> {
+        self.snapshot.scan_past_cache(ColumnFamily::Metadata, range)
+    }
+
+    /// Scans payloads in the order of their blob ids, past the block cache. `range` is a range of encoded ids.
     pub fn scan_inline(&self, range: &KeyRange) -> Scan<'_> {
-        self.snapshot.scan(ColumnFamily::InlinePayload, range, Direction::Forward)
+        self.snapshot.scan_past_cache(ColumnFamily::InlinePayload, range)
     }
 }
 

@@ -124,6 +124,17 @@ impl Rocks {
         if durability == Durability::Synced { self.sync_log() } else { Ok(()) }
     }
 
+    /// Waits up to a quarter of a second while flushes or compactions of these column families are behind.
+    pub fn wait_for_background(&self, families: &[ColumnFamily]) {
+        let Some(files) = self.inner.database.files() else { return };
+        for _ in 0..50 {
+            if !families.iter().any(|cf| files.is_behind(*cf)) {
+                return;
+            }
+            std::thread::sleep(std::time::Duration::from_millis(5));
+        }
+    }
+
     /// Returns after every logged write that was made before the call is durable.
     pub fn sync_log(&self) -> Result<()> {
         self.inner.poison.check()?;

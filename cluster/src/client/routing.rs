@@ -57,7 +57,7 @@ impl Routing {
 
     /// The group, if this node follows its log.
     pub fn current_group(&self, group: GroupId) -> Option<Arc<Group>> {
-        self.local_group(group).ok().filter(|here| !here.is_stalled())
+        self.local_group(group).ok().filter(|here| !here.is_stalled() && !here.is_catching_up())
     }
 
     /// The leader of the group if it is known, otherwise one of its voters, another one with each attempt.

@@ -41,7 +41,7 @@ use crate::raft::linearizable::ReadRounds;
 use crate::raft::options::{Applied, EncodedCommand, StoredMembership, TypeConfig};
 use crate::raft::work::WorkMeter;
 
-/// Applying a batch takes milliseconds, and installing a snapshot seconds. Only a hanging disk takes longer.
+/// Applying a batch takes milliseconds. Only a hanging disk, or the install of a large snapshot, takes longer.
 const STOP_TIME_MAX: Duration = Duration::from_secs(30);
 /// Pause between attempts to read from a group that has no leader yet.
 const READY_POLL: Duration = Duration::from_millis(5);
@@ -80,6 +80,8 @@ pub struct Group {
     /// Index after the last entry that was committed when the last heartbeat was made. The next heartbeat sends it
     /// (`heartbeats`).
     pub(super) beat_committed: AtomicU64,
+    /// The same in the last heartbeat that another node has sent.
+    pub(super) heard_committed: AtomicU64,
     pub(super) store: MetadataStore,
     pub(super) log_store: LogStore,
     pub(super) keys: Arc<GroupKeys>,
@@ -153,6 +155,7 @@ impl Group {
             patience,
             handing_over,
             beat_committed,
+            heard_committed: AtomicU64::new(0),
             store,
             log_store,
             keys,
@@ -291,6 +294,15 @@ impl Group {
                 group = self.id.0,
                 "a group still writes to its state {STOP_TIME_MAX:?} after it was stopped"
             );
+        }
+    }
+
+    /// Like `stop`, for a caller that changes the state next, which an install would otherwise overwrite.
+    pub(super) async fn stop_after_install(&self) {
+        self.stop().await;
+        if self.gate.is_installing() {
+            // The semaphore is never closed.
+            let _free = self.state_machine_use.acquire().await;
         }
     }
 

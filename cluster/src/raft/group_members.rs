@@ -6,6 +6,7 @@
 //! same voters.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use onggi_storage_engine::disk::WriteFor;
@@ -16,11 +17,15 @@ use tokio::time::Instant;
 
 use super::group::{Group, GroupRaft};
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::NodeId;
+use crate::id::{GroupId, NodeId};
 use crate::metadata::membership::groups::VoterSets;
 use crate::raft::options::{LogId, Membership, Vote};
 
 const TRANSFER_POLL: Duration = Duration::from_millis(10);
+
+/// A replica that lacks more committed entries is catching up. One that needs a snapshot lacks at least
+/// `RaftOptions::log_entries_kept`.
+const CATCHING_UP_ENTRIES: u64 = 1000;
 
 impl Group {
     /// Returns the voters in the last membership of the log; those of both sets while one replaces the other.
@@ -68,6 +73,15 @@ impl Group {
     pub fn is_stalled(&self) -> bool {
         let is_full = self.disk.admit(WriteFor::Changing).is_err() && self.is_at_work();
         is_full && self.has_other_voters() && !self.is_leader() || self.stands_aside()
+    }
+
+    /// Returns whether this replica is far behind its leader, which may last for minutes if it needs a snapshot. Never true
+    /// for the system group, which is small, and which a node needs to find the other replicas.
+    pub fn is_catching_up(&self) -> bool {
+        let metrics = self.metrics.borrow_watched();
+        let committed = self.heard_committed.load(Ordering::Relaxed);
+        let is_behind = metrics.last_applied.is_none_or(|applied| applied.index + CATCHING_UP_ENTRIES < committed);
+        self.id != GroupId::SYSTEM && metrics.state != ServerState::Leader && (is_behind || self.gate.is_installing())
     }
 
     pub(super) fn has_other_voters(&self) -> bool {

@@ -24,6 +24,8 @@ use super::network::Network;
 use super::options::RaftOptions;
 use super::promise::VoteRestriction;
 use super::snapshot_file::SnapshotFiles;
+use super::snapshot_install;
+use crate::blocking;
 use crate::data::{BlobChanges, RepairRate};
 use crate::error::{Error, ErrorKind, Result};
 use crate::format_level::FormatLevel;
@@ -31,6 +33,9 @@ use crate::id::{GroupId, NodeId};
 use crate::metadata::key::GroupSpace;
 use crate::metadata::membership::partition_map::PartitionMap;
 use crate::peer::Peers;
+
+/// A snapshot of this size is installed within seconds.
+const QUICK_INSTALL_BYTES_MAX: u64 = 256 << 20;
 
 /// Configuration and components that all groups of the node share.
 #[derive(Clone)]
@@ -74,8 +79,7 @@ impl GroupSet {
     /// Opens only the system group, which knows the other groups.
     pub async fn open(options: GroupSetOptions, opening: Opening) -> Result<Arc<Self>> {
         let config = options.raft.to_config(&options.cluster_name)?;
-        let (peers, files) = (options.peers.clone(), options.snapshot_files.clone());
-        let network = Arc::new(Network::new(peers, files, options.raft.append_limit));
+        let network = Arc::new(Network::new(options.peers.clone(), options.raft.append_limit));
         let system = open(&options, &config, &network, GroupKeys::system(), opening).await?;
         let (peers, heartbeat, stop) = (options.peers.clone(), options.raft.heartbeat, CancellationToken::new());
         let (owners, changing) = (RwLock::default(), Mutex::default());
@@ -109,7 +113,7 @@ impl GroupSet {
             Some(group) => group,
             None => Arc::new(Group::open(self.group_options(keys)).await?),
         };
-        group.stop().await;
+        group.stop_after_install().await;
         let promised = VoteRestriction::on_leaving(&self.options.log_store, id).await?;
         self.options.log_store.forget(id.0, promised).await?;
         group.delete_records().await?;
@@ -123,6 +127,21 @@ impl GroupSet {
         let log = self.options.log_store.state(group.0)?;
         let state = self.options.metadata_store.get(&GroupSpace(group).applied()).await?;
         Ok(state.is_some() || log.last.is_some() || log.purged.is_some() || log.committed.is_some())
+    }
+
+    /// Returns those of these groups that take long to open, because the install of a large snapshot was interrupted.
+    pub async fn slow_to_open(&self, groups: Vec<GroupId>) -> Result<BTreeSet<GroupId>> {
+        let files = self.options.snapshot_files.clone();
+        let look = move || {
+            let mut slow = BTreeSet::new();
+            for group in groups {
+                if snapshot_install::interrupted_bytes(&files, group)? > QUICK_INSTALL_BYTES_MAX {
+                    slow.insert(group);
+                }
+            }
+            Ok(slow)
+        };
+        blocking::run("look for interrupted installs", look).await
     }
 
     pub(super) fn metadata_store(&self) -> &MetadataStore {
@@ -217,7 +236,7 @@ impl GroupSet {
                 // The group was removed from this node in the meantime.
                 return Ok(());
             }
-            panicked.stop().await;
+            panicked.stop_after_install().await;
             let keys = panicked.keys.as_ref().clone();
             let group = open(&self.options, &self.config, &self.network, keys, Opening::Join).await?;
             self.owners_mut(|owners| owners.insert(id, group));
@@ -285,9 +304,10 @@ async fn open(
     keys: GroupKeys,
     opening: Opening,
 ) -> Result<Arc<Group>> {
+    // This has no time limit, because it may have to repeat the install of a snapshot of any size.
+    let group = Arc::new(Group::open(group_options(options, config, network, keys)).await?);
     let limit = options.raft.start_timeout;
     let deadline = Instant::now() + limit;
-    let group = Arc::new(Group::open(group_options(options, config, network, keys)).await?);
     let start = async {
         if opening == Opening::Found {
             group.found().await?;

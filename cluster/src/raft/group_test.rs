@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use onggi_storage_engine::env::Environment;
 use onggi_storage_engine::env::simulated_disk::{Fuse, SimulatedDisk};
+use onggi_storage_engine::format::{Level, Record};
 use onggi_storage_engine::rocks::MemoryDatabase;
 use onggi_storage_engine::{EngineOptions, StorageEngine};
 use openraft::RaftSnapshotBuilder;
@@ -18,7 +19,7 @@ use super::group_keys::GroupKeys;
 use super::linearizable::ReadGate;
 use super::options::RaftOptions;
 use super::snapshot::{GroupState, Snapshots, read_flushed};
-use super::snapshot_file::SnapshotFiles;
+use super::snapshot_file::{SnapshotFiles, for_each_pair};
 use super::snapshot_install;
 use super::snapshot_receive::SnapshotReceiver;
 use super::state_machine::StateMachine;
@@ -29,9 +30,10 @@ use crate::data::{BlobQueues, RepairRate};
 use crate::error::ErrorKind;
 use crate::format_level::FormatLevel;
 use crate::id::{GroupId, NodeId, UserId};
+use crate::metadata::apply::request_ring::DecisionsRecord;
 use crate::metadata::bucket;
 use crate::metadata::command::Change;
-use crate::metadata::key::SystemSpace;
+use crate::metadata::key::{GroupSpace, SystemSpace};
 use crate::metadata::outcome::Outcome;
 use crate::metadata::owner_change::OwnerChange;
 use crate::raft::options::{LeaderId, Vote};
@@ -195,6 +197,36 @@ async fn a_damaged_snapshot_is_refused_whatever_byte_is_wrong() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_of_several_blocks_has_every_record_and_is_shorter_from_level_3_on() {
+    let fs = SimulatedDisk::new(1 << 40, Fuse::never());
+    let environment = Environment { fs: Arc::new(fs), ..Environment::real() };
+    let options = EngineOptions::new(PathBuf::from("/drive"));
+    let engine = StorageEngine::open_simulated(options, environment, MemoryDatabase::default()).await.expect("opens");
+    let (store, files, keys) = (engine.metadata_store(), SnapshotFiles::of(&engine), Arc::new(GroupKeys::system()));
+    let mut sizes = Vec::new();
+    for level in [Level(2), Level(3)] {
+        let mut batch = store.batch();
+        let decisions = DecisionsRecord { level, ..DecisionsRecord::default() };
+        batch.put(&GroupSpace(GroupId::SYSTEM).decisions(), &decisions.to_bytes_at(level));
+        for number in 0..2500_u32 {
+            batch.put(&SystemSpace.user_name(&format!("{}{number}", "a".repeat(1000))), &number.to_be_bytes());
+        }
+        store.apply(batch).expect("writes");
+        let state = GroupState { keys: keys.clone(), view: store.snapshot(), applied: AppliedRecord::default() };
+        let file = files.write(Arc::new(state), &files.staging_path(GroupId::SYSTEM)).await.expect("writes");
+        let (mut pairs, mut bytes) = (Vec::<(Vec<u8>, Vec<u8>)>::new(), 0_usize);
+        let read = file.for_each_block(&*files.fs, |kind, payload| {
+            bytes += payload.len();
+            for_each_pair(kind, &payload, &mut |key, value| pairs.push((key.to_vec(), value.to_vec())))
+        });
+        read.expect("reads");
+        assert!(pairs.into_iter().eq(records(&engine, &keys)), "{level:?}");
+        sizes.push(bytes);
+    }
+    assert!(sizes[0] > 2_500_000 && sizes[1] < 50_000, "{sizes:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_for_which_there_is_no_space_does_not_fill_the_disk() {
     let fs = SimulatedDisk::new(1 << 40, Fuse::never());
     let environment = Environment { fs: Arc::new(fs.clone()), ..Environment::real() };
@@ -210,7 +242,7 @@ async fn a_snapshot_for_which_there_is_no_space_does_not_fill_the_disk() {
 
     // There is space for two of three blocks.
     fs.set_capacity(fs.used_bytes() + kept_back + (2 << 20) + 1000);
-    let path = files.outgoing_path(GroupId::SYSTEM, NodeId(2), 1);
+    let path = files.staging_path(GroupId::SYSTEM);
     let written = files.write(state.clone(), &path).await;
     assert_eq!(written.err().map(|error| error.kind()), Some(ErrorKind::Full));
     assert!(files.fs.list(&files.directory).expect("lists").is_empty(), "half a file is left");

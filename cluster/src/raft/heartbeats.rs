@@ -128,6 +128,7 @@ impl Group {
     }
 
     fn follows(&self, leader: NodeId, beat: &Beat) -> bool {
+        self.heard_committed.store(beat.committed_next, Ordering::Relaxed);
         let metrics = self.metrics.borrow_watched();
         if metrics.current_leader != Some(leader.0) || metrics.current_term != beat.term {
             return false;

@@ -224,12 +224,18 @@ fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
 /// refuses objects.
 const FREE_BYTES_MIN: u64 = 4 << 30;
 
+/// For so many pairs of a snapshot, one more entry is kept. A snapshot moves far more pairs in a second than a group can
+/// commit entries.
+const PAIRS_PER_ENTRY: u64 = 4;
+
 /// Positions in the log. Each is the index after the last entry that it includes.
 #[derive(Clone, Copy, Debug)]
 struct LogEnds {
     purged: u64,
     flushed: u64,
     last: u64,
+    /// Of the largest snapshot that was sent.
+    snapshot_pairs: u64,
 }
 
 impl LogEnds {
@@ -237,7 +243,8 @@ impl LogEnds {
     /// position of each member that is up.
     fn is_awaited(&self, options: &RaftOptions, mut matched: impl Iterator<Item = u64>) -> bool {
         let purges_to = self.flushed.saturating_sub(options.log_entries_kept);
-        self.last - self.purged < options.log_entries_max && matched.any(|matched| matched < purges_to)
+        let entries_max = options.log_entries_max.saturating_add(self.snapshot_pairs / PAIRS_PER_ENTRY);
+        self.last - self.purged < entries_max && matched.any(|matched| matched < purges_to)
     }
 }
 
@@ -264,10 +271,13 @@ impl Group {
     fn is_log_awaited(&self, flushed: u64) -> bool {
         let metrics = self.metrics.borrow_watched();
         let Some(members) = &metrics.replication else { return false };
-        let is_up = |node: u64| node != self.node.0 && self.network.peers.is_up(NodeId(node));
+        // A member that is silent for a second must not lose a transfer of minutes.
+        let is_sending = self.network.sent.is_sending(self.id);
+        let is_up = |node: u64| node != self.node.0 && (is_sending || self.network.peers.is_up(NodeId(node)));
         let matched = members.iter().filter(|(node, _)| is_up(**node)).map(|(_, matched)| end(*matched));
         let last = metrics.last_log_index.map_or(0, |last| last + 1);
-        let ends = LogEnds { purged: end(metrics.purged), flushed, last };
+        let ends =
+            LogEnds { purged: end(metrics.purged), flushed, last, snapshot_pairs: self.network.sent.pairs(self.id) };
         ends.is_awaited(&self.options, matched) && self.disk.status().free_bytes >= FREE_BYTES_MIN
     }
 }
@@ -296,8 +306,16 @@ mod tests {
             // No other member is up, or there is none.
             (0, 500, 510, &[], false),
         ] {
-            let ends = LogEnds { purged, flushed, last };
+            let ends = LogEnds { purged, flushed, last, snapshot_pairs: 0 };
             assert_eq!(ends.is_awaited(&options, members.iter().copied()), expected, "{ends:?} {members:?}");
+        }
+        for (last, expected) in [(2399, true), (2400, false)] {
+            let ends = LogEnds { purged: 400, flushed: 2390, last, snapshot_pairs: 4000 };
+            assert_eq!(
+                ends.is_awaited(&options, [0].into_iter()),
+                expected,
+                "a larger snapshot takes longer: {ends:?}"
+            );
         }
     }
 }

@@ -38,8 +38,8 @@ use crate::raft::message::{
     AppendAnswer, AppendRequest, TransferAnswer, TransferMessage, VoteAnswer, VoteMessage, encode_append,
 };
 use crate::raft::options::{LogId, TypeConfig, Vote};
-use crate::raft::snapshot::{self, SnapshotData};
-use crate::raft::snapshot_file::SnapshotFiles;
+use crate::raft::snapshot::SnapshotData;
+use crate::raft::snapshot_send::{self, SentSnapshots};
 
 type CommittedLeaderId = openraft::type_config::alias::CommittedLeaderIdOf<TypeConfig>;
 
@@ -60,7 +60,6 @@ const FULL_FOR: Duration = Duration::from_secs(2);
 /// The parts of the network layer that all groups of the node share.
 pub struct Network {
     pub peers: Peers,
-    pub files: SnapshotFiles,
     /// Time limit for the answer to an append.
     pub append_limit: Duration,
     budgets: AppendBudgets,
@@ -69,20 +68,21 @@ pub struct Network {
     refused: Mutex<HashMap<NodeId, Instant>>,
     pub(super) sending: Semaphore,
     pub(super) snapshots_sent: AtomicU64,
+    pub(super) sent: SentSnapshots,
 }
 
 impl Network {
-    pub fn new(peers: Peers, files: SnapshotFiles, append_limit: Duration) -> Self {
+    pub fn new(peers: Peers, append_limit: Duration) -> Self {
         let sending = Semaphore::new(SNAPSHOTS_SENDING_MAX);
         Self {
             peers,
-            files,
             append_limit,
             budgets: AppendBudgets::default(),
             confirmations: Confirmations::default(),
             refused: Mutex::default(),
             sending,
             snapshots_sent: AtomicU64::new(0),
+            sent: SentSnapshots::default(),
         }
     }
 
@@ -279,7 +279,7 @@ impl RaftNetworkV2<TypeConfig> for PeerGroup {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         tokio::select! {
             biased;
-            sent = snapshot::send(self, vote, snapshot.snapshot) => sent,
+            sent = snapshot_send::send(self, vote, snapshot.snapshot) => sent,
             closed = cancel => Err(closed.into()),
         }
     }

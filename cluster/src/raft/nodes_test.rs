@@ -198,7 +198,7 @@ fn a_follower_behind_the_purged_log_gets_a_snapshot() {
         nodes.until("the log is purged", |test| test.system(ANNA).status().purged_index > Some(100)).await;
         tokio::time::sleep(Duration::from_secs(1)).await;
         let written = nodes.system(ANNA).network.snapshots_sent.load(Ordering::Relaxed);
-        assert_eq!(written, 0, "the state was written to a file for a node that is down");
+        assert_eq!(written, 0, "the state was read for a node that is down");
         nodes.run(CLARA).await;
         nodes.until_all_have(&ALL, &users).await;
         let keys = GroupKeys::system();
@@ -217,7 +217,7 @@ fn a_follower_behind_the_purged_log_gets_a_snapshot() {
     });
 }
 
-/// The snapshot is written only once, and sent as soon as the follower is back.
+/// The snapshot is measured only once, and sent as soon as the follower is back.
 #[test]
 fn a_snapshot_is_offered_until_a_follower_that_was_away_is_back() {
     simulate(1, async || {
@@ -230,7 +230,7 @@ fn a_snapshot_is_offered_until_a_follower_that_was_away_is_back() {
         leader.add_learner(BERTA).await.expect("adds");
         let asked = |test: &Nodes| test.network.calls().contains_key(&(ANNA, BERTA, Method::RAFT_SNAPSHOT_BEGIN.0));
         nodes.until("Berta is asked", asked).await;
-        // Berta has answered that she would take a snapshot. It is written after she was killed, and offered until she
+        // Berta has answered that she would take a snapshot. It is measured after she was killed, and offered until she
         // is back.
         tokio::time::sleep(Duration::from_millis(100)).await;
         nodes.kill(BERTA).await;
@@ -238,6 +238,27 @@ fn a_snapshot_is_offered_until_a_follower_that_was_away_is_back() {
         tokio::time::sleep(Duration::from_millis(300)).await;
         nodes.run(BERTA).await;
         nodes.until("Berta has all", |test| test.users(BERTA).len() == 1).await;
+        assert_eq!(leader.network.snapshots_sent.load(Ordering::Relaxed), 1);
+    });
+}
+
+#[test]
+fn a_snapshot_is_not_sent_again_because_its_last_answer_was_lost() {
+    simulate(1, async || {
+        let delay = Duration::from_millis(20);
+        let nodes = Nodes::start(NetworkOptions { delay: delay..=delay, ..NetworkOptions::default() }).await;
+        let leader = nodes.system(ANNA);
+        create_user(leader, "early").await.expect("commits");
+        leader.purge_through(leader.status().applied_index.expect("has applied"), LIMIT).await.expect("purges");
+        leader.add_learner(BERTA).await.expect("adds");
+        let end = (ANNA, BERTA, Method::RAFT_SNAPSHOT_END.0);
+        let ends = |test: &Nodes| test.network.calls().get(&end).map_or(0, |(calls, _)| *calls);
+        nodes.until("the end is on its way", |test| ends(test) == 1).await;
+        nodes.network.cut(BERTA, ANNA);
+        nodes.until("Anna asks again", |test| ends(test) > 1).await;
+        nodes.network.heal_all();
+        nodes.until("Berta has said that she has all", |_| leader.entries_behind(BERTA) == Some(0)).await;
+        assert_eq!(nodes.users(BERTA).len(), 1);
         assert_eq!(leader.network.snapshots_sent.load(Ordering::Relaxed), 1);
     });
 }
@@ -344,8 +365,10 @@ fn a_group_is_retired_and_comes_back() {
         nodes.groups(ANNA).found_all(&map).await.expect("founds");
         let at_anna = nodes.groups(ANNA).get(GroupId(1)).expect("open");
         let at_berta = nodes.groups(BERTA).open_member(keys()).await.expect("opens");
+        assert!(at_berta.is_catching_up() && !at_anna.is_catching_up(), "her reads go to Anna");
         at_anna.add_learner(BERTA).await.expect("adds");
         nodes.until("Berta follows", |_| at_anna.entries_behind(BERTA) == Some(0)).await;
+        nodes.until("she reads for herself", |_| !at_berta.is_catching_up()).await;
         assert!(!nodes.records(BERTA, &keys()).is_empty());
         at_anna.change_voters(BTreeSet::from([ANNA, BERTA])).await.expect("promotes");
         at_anna.change_voters(BTreeSet::from([ANNA])).await.expect("removes");

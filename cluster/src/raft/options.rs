@@ -33,13 +33,14 @@ pub struct RaftOptions {
     pub log_entries_kept: u64,
     /// Maximum number of entries kept for a member that is up but lacks them, for example because it is being sent a
     /// snapshot. A million entries of about 1 KB are what a group with 3,000 changes per second writes in five minutes.
+    /// A large snapshot raises this limit (`log`).
     pub log_entries_max: u64,
     /// Minimum number of entries to purge at a time. Each purge deletes a range and takes a turn in the queue of the
     /// log, which is not worth it for a few entries.
     pub purge_entries_min: u64,
     /// How often each group checks whether more of its state was flushed, so that its log can be purged.
     pub purge_interval: Duration,
-    /// How long opening a group may take until it is readable. Replaying the log of one full memtable takes seconds.
+    /// How long a group that is open may take until it is readable. Replaying the log of one full memtable takes seconds.
     pub start_timeout: Duration,
 }
 

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
 use onggi_storage_engine::disk::WriteFor;
-use onggi_storage_engine::env::spawn;
 use onggi_storage_engine::format::Record;
 use openraft::errors::RaftError;
 use openraft::raft::AppendEntriesResponse;
@@ -66,6 +65,10 @@ impl Service {
         let group = self.group_led_by(from, group, &request.vote)?;
         if is_of_a_stale_stream(&request) {
             return Err(Error::new(ErrorKind::Unavailable, "the append has a commit of a later term than its leader"));
+        }
+        // openraft would answer only after the install. Heartbeats would pile up until they block the connection.
+        if group.gate.is_installing() {
+            return Err(Error::new(ErrorKind::Unavailable, "this replica is installing a snapshot"));
         }
         // If the disk is full, the leader continues with the other members, and sends this again.
         match request.entries.is_empty() {
@@ -180,16 +183,13 @@ impl Service {
     fn end_snapshot(&self, from: NodeId, payload: Bytes) -> Result<Answer> {
         let end = SnapshotEnd::from_bytes(&payload)?;
         let (group, receiver) = (self.groups.get(end.group)?, self.receiver.clone());
-        let answer = async move {
+        let work = async move {
             let (received, file) = receiver.end(from, end.group, end.transfer).await?;
-            // In a separate task, so that `received` protects the file until the install ends, even if the connection
-            // breaks.
-            let installed = spawn(install(group, received, file));
-            let vote =
-                installed.await.map_err(|panic| Error::caused_by(ErrorKind::Internal, "install snapshot", panic))??;
-            Ok(vec![VoteRecord(vote).to_bytes()])
+            install(group, received, file).await
         };
-        Ok(answer.boxed())
+        // In a separate task, so that `received` protects the file until the install ends, even if the connection breaks.
+        let installed = self.receiver.install_once(from, end.group, end.transfer, work.boxed());
+        Ok(async move { Ok(vec![VoteRecord(installed.await?).to_bytes()]) }.boxed())
     }
 
     /// Returns the group of a message. Refuses a message that carries the vote of a node other than its sender.

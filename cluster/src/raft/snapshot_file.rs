@@ -6,9 +6,11 @@
 //! file   = magic "ONGGISNP" ‖ block (header) ‖ block ‖ … ‖ block (end)
 //! block  = kind u8 ‖ payload bytes u32 ‖ payload ‖ crc32 u32 of all before in this block
 //! header = version u8 ‖ group u32 ‖ applied record          records, payloads = (key, value) pairs, in key order
+//! short records (level 3) = (bytes shared with the block's previous key, rest of the key, value), in key order
 //! end    = number of pairs u64: without it the file is torn
 //! ```
 
+use std::collections::VecDeque;
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,20 +20,21 @@ use onggi_storage_engine::StorageEngine;
 use onggi_storage_engine::disk::Health;
 use onggi_storage_engine::env::{DiskFile, FileSystem, OpenMode, spawn_blocking};
 use onggi_storage_engine::error::{Context, Error, Result};
-use onggi_storage_engine::format::{Decoder, Encoder, Record};
-use onggi_storage_engine::rocks::{Direction, KeyRange};
+use onggi_storage_engine::format::{Decoder, Encoder, Level, Record};
+use onggi_storage_engine::rocks::KeyRange;
 
 use super::format::AppliedRecord;
 use super::snapshot::GroupState;
 use crate::error;
-use crate::id::{GroupId, NodeId};
+use crate::id::GroupId;
+use crate::metadata::apply::request_ring::DecisionsRecord;
 use crate::metadata::key::GroupSpace;
 use crate::metadata::membership::RangeRecord;
 
 const HEADER_VERSION: u8 = 1;
 const MAGIC: &[u8; 8] = b"ONGGISNP";
 const BLOCK_HEAD_BYTES: usize = 5;
-/// A block is closed once it has this many bytes.
+/// A block is closed once its keys and values have this many bytes.
 const BLOCK_BYTES: usize = 1024 * 1024;
 /// Maximum length of a block. Its last pair may exceed `BLOCK_BYTES`, but no record or payload is nearly this large.
 const BLOCK_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -42,6 +45,7 @@ pub enum BlockKind {
     Records = 2,
     Payloads = 3,
     End = 4,
+    ShortRecords = 5,
 }
 
 /// The directory of the snapshot files.
@@ -75,7 +79,7 @@ impl SnapshotFiles {
     pub async fn write(&self, state: Arc<GroupState>, path: &Path) -> error::Result<Arc<SnapshotFile>> {
         let (files, path) = (self.clone(), path.to_owned());
         let written = spawn_blocking(move || {
-            let written = write(&files, &path, &state).and_then(|()| files.open(&path));
+            let written = write(&files, &path, state).and_then(|()| files.open(&path));
             if written.is_err() {
                 // Frees the space of the incomplete file, which may not exist.
                 let _ = files.fs.remove(&path);
@@ -91,12 +95,6 @@ impl SnapshotFiles {
     /// Path of the snapshot to install. A group has only one, and a new snapshot replaces the old one.
     pub fn staging_path(&self, group: GroupId) -> PathBuf {
         self.directory.join(format!("group-{}.snapshot", group.0))
-    }
-
-    /// Path of a snapshot to send. `number` distinguishes it from the one before, which may still be in the process of
-    /// being written.
-    pub fn outgoing_path(&self, group: GroupId, peer: NodeId, number: u64) -> PathBuf {
-        self.directory.join(format!("group-{}.to-{}.{number}", group.0, peer.0))
     }
 
     /// Removes all files of a group, which were left by interrupted transfers. An interrupted install must be completed
@@ -125,12 +123,14 @@ impl SnapshotFiles {
             let (kind, payload) = blocks.next_block()?;
             match kind {
                 BlockKind::Header => return Err(Error::corrupt("read snapshot: a second header")),
-                BlockKind::Records | BlockKind::Payloads => for_each_pair(&payload, &mut |key, value| {
-                    pairs += 1;
-                    if key == range_key {
-                        range = Some(RangeRecord::from_bytes(value));
-                    }
-                })?,
+                BlockKind::Records | BlockKind::ShortRecords | BlockKind::Payloads => {
+                    for_each_pair(kind, &payload, &mut |key, value| {
+                        pairs += 1;
+                        if key == range_key {
+                            range = Some(RangeRecord::from_bytes(value));
+                        }
+                    })?
+                }
                 BlockKind::End if Decoder::new(&payload).u64()? == pairs => break,
                 BlockKind::End => return Err(Error::corrupt(format!("read snapshot: wrong end after {pairs} pairs"))),
             }
@@ -175,32 +175,33 @@ impl SnapshotFile {
 }
 
 /// Calls `visit` with each key and value of a block.
-pub fn for_each_pair(payload: &[u8], visit: &mut dyn FnMut(&[u8], &[u8])) -> Result<()> {
-    let mut decoder = Decoder::new(payload);
+pub fn for_each_pair(kind: BlockKind, payload: &[u8], visit: &mut dyn FnMut(&[u8], &[u8])) -> Result<()> {
+    let (mut decoder, mut key) = (Decoder::new(payload), Vec::<u8>::new());
     while decoder.remaining() > 0 {
-        let key = decoder.bytes()?;
-        visit(key, decoder.bytes()?);
+        let shared = if kind == BlockKind::ShortRecords { decoder.varint()? } else { 0 };
+        if shared > key.len() as u64 {
+            return Err(Error::corrupt("read snapshot: a key shares more bytes than the previous one has"));
+        }
+        key.truncate(shared as usize);
+        key.extend_from_slice(decoder.bytes()?);
+        visit(&key, decoder.bytes()?);
     }
     Ok(())
 }
 
-fn write(files: &SnapshotFiles, path: &Path, state: &GroupState) -> Result<()> {
-    let mut writer = BlockWriter::create(files, path)?;
-    writer.block(BlockKind::Header, &encode_header(state))?;
-    let keys = state.keys.of_state(&state.view)?;
-    for range in &keys.records {
-        let mut scan = state.view.scan(&KeyRange::new(&*range.from, &*range.to), Direction::Forward);
-        while let Some((key, value)) = scan.next_entry()? {
-            writer.pair(BlockKind::Records, key, value)?;
-        }
+fn write(files: &SnapshotFiles, path: &Path, state: Arc<GroupState>) -> Result<()> {
+    match files.fs.remove(path) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(Error::io("replace snapshot", error)),
+        _ => {}
     }
-    for range in &keys.payloads {
-        let mut scan = state.view.scan_inline(&KeyRange::new(&*range.from, &*range.to));
-        while let Some((blob, payload)) = scan.next_entry()? {
-            writer.pair(BlockKind::Payloads, blob, payload)?;
-        }
+    let file = files.fs.open(path, OpenMode::CreateNew).context("create snapshot")?;
+    let (mut encoder, mut offset) = (SnapshotEncoder::new(state)?, 0);
+    while let Some(piece) = encoder.next_piece()? {
+        files.disk.check_space(piece.len() as u64)?;
+        file.write_at(&[IoSlice::new(&piece)], offset).context("write snapshot")?;
+        offset += piece.len() as u64;
     }
-    writer.finish()
+    file.sync_data().context("sync snapshot")
 }
 
 fn encode_header(state: &GroupState) -> Vec<u8> {
@@ -222,63 +223,88 @@ fn decode_header(header: &[u8]) -> Result<(GroupId, AppliedRecord)> {
     Ok((group, applied))
 }
 
-struct BlockWriter<'a> {
-    disk: &'a Health,
-    file: Arc<dyn DiskFile>,
-    offset: u64,
-    kind: BlockKind,
-    pending: Encoder,
+/// Makes the bytes of the file, piece by piece. The same state always gives the same bytes.
+pub struct SnapshotEncoder {
+    state: Arc<GroupState>,
+    /// The magic and the header, until the first piece is taken.
+    start: Vec<u8>,
+    /// What is left to read. Empty after the last piece.
+    ranges: VecDeque<(BlockKind, KeyRange)>,
     pairs: u64,
 }
 
-impl<'a> BlockWriter<'a> {
-    fn create(files: &'a SnapshotFiles, path: &Path) -> Result<Self> {
-        match files.fs.remove(path) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                return Err(Error::io("replace snapshot", error));
+impl SnapshotEncoder {
+    pub fn new(state: Arc<GroupState>) -> Result<Self> {
+        let decisions = state.view.get(&GroupSpace(state.keys.group()).decisions())?;
+        let decisions = decisions.map(|bytes| DecisionsRecord::from_bytes(&bytes)).transpose()?.unwrap_or_default();
+        let of_records = if decisions.level >= Level(3) { BlockKind::ShortRecords } else { BlockKind::Records };
+        let keys = state.keys.of_state(&state.view)?;
+        let records = keys.records.into_iter().map(|range| (of_records, range));
+        let payloads = keys.payloads.into_iter().map(|range| (BlockKind::Payloads, range));
+        let ranges = records.chain(payloads).map(|(kind, range)| (kind, KeyRange::new(range.from, range.to))).collect();
+        let mut start = MAGIC.to_vec();
+        push_block(&mut start, BlockKind::Header, &encode_header(&state));
+        Ok(Self { state, start, ranges, pairs: 0 })
+    }
+
+    /// Returns the number of pairs in the pieces so far.
+    pub fn pairs(&self) -> u64 {
+        self.pairs
+    }
+
+    /// Returns the next bytes, about a block of them, or `None` at the end.
+    pub fn next_piece(&mut self) -> Result<Option<Vec<u8>>> {
+        if self.ranges.is_empty() {
+            return Ok(None);
+        }
+        let (mut piece, mut free_bytes) = (std::mem::take(&mut self.start), BLOCK_BYTES);
+        while free_bytes > 0
+            && let Some((kind, range)) = self.ranges.pop_front()
+        {
+            let view = &self.state.view;
+            let mut scan =
+                if kind == BlockKind::Payloads { view.scan_inline(&range) } else { view.scan_past_cache(&range) };
+            let (mut block, mut last) = (Encoder::new(), Vec::<u8>::new());
+            while free_bytes > 0
+                && let Some((key, value)) = scan.next_entry()?
+            {
+                let mut shared = 0;
+                if kind == BlockKind::ShortRecords {
+                    shared = last.iter().zip(key).take_while(|(one, other)| one == other).count();
+                    block.varint(shared as u64);
+                }
+                block.bytes(&key[shared..]).bytes(value);
+                last.truncate(shared);
+                last.extend_from_slice(&key[shared..]);
+                free_bytes = free_bytes.saturating_sub(key.len() + value.len());
+                self.pairs += 1;
             }
-            _ => {}
+            if !block.is_empty() {
+                push_block(&mut piece, kind, &block.into_vec());
+            }
+            if free_bytes == 0 {
+                // This is the smallest key after the last one.
+                last.push(0);
+                self.ranges.push_front((kind, KeyRange { from: last, to: range.to }));
+            }
         }
-        let file = files.fs.open(path, OpenMode::CreateNew).context("create snapshot")?;
-        file.write_at(&[IoSlice::new(MAGIC)], 0).context("write snapshot")?;
-        let (disk, offset) = (&*files.disk, MAGIC.len() as u64);
-        Ok(Self { disk, file, offset, kind: BlockKind::Records, pending: Encoder::new(), pairs: 0 })
-    }
-
-    fn pair(&mut self, kind: BlockKind, key: &[u8], value: &[u8]) -> Result<()> {
-        if kind != self.kind || self.pending.len() >= BLOCK_BYTES {
-            self.close_block()?;
-            self.kind = kind;
+        if self.ranges.is_empty() {
+            push_block(&mut piece, BlockKind::End, &self.pairs.to_be_bytes());
         }
-        self.pending.bytes(key).bytes(value);
-        self.pairs += 1;
-        Ok(())
+        Ok(Some(piece))
     }
+}
 
-    fn finish(mut self) -> Result<()> {
-        self.close_block()?;
-        let pairs = self.pairs.to_be_bytes();
-        self.block(BlockKind::End, &pairs)?;
-        self.file.sync_data().context("sync snapshot")
-    }
-
-    fn close_block(&mut self) -> Result<()> {
-        let pending = std::mem::take(&mut self.pending).into_vec();
-        if pending.is_empty() { Ok(()) } else { self.block(self.kind, &pending) }
-    }
-
-    fn block(&mut self, kind: BlockKind, payload: &[u8]) -> Result<()> {
-        assert!(payload.len() <= BLOCK_BYTES_MAX, "a block of {} bytes", payload.len());
-        self.disk.check_space(payload.len() as u64)?;
-        let mut head = [0; BLOCK_HEAD_BYTES];
-        head[0] = kind as u8;
-        head[1..].copy_from_slice(&(payload.len() as u32).to_be_bytes());
-        let checksum = checksum(&head, payload).to_be_bytes();
-        let slices = [IoSlice::new(&head), IoSlice::new(payload), IoSlice::new(&checksum)];
-        self.file.write_at(&slices, self.offset).context("write snapshot")?;
-        self.offset += (head.len() + payload.len() + checksum.len()) as u64;
-        Ok(())
-    }
+fn push_block(file: &mut Vec<u8>, kind: BlockKind, payload: &[u8]) {
+    assert!(payload.len() <= BLOCK_BYTES_MAX, "a block of {} bytes", payload.len());
+    let mut head = [0; BLOCK_HEAD_BYTES];
+    head[0] = kind as u8;
+    head[1..].copy_from_slice(&(payload.len() as u32).to_be_bytes());
+    let checksum = checksum(&head, payload).to_be_bytes();
+    file.reserve(head.len() + payload.len() + checksum.len());
+    file.extend_from_slice(&head);
+    file.extend_from_slice(payload);
+    file.extend_from_slice(&checksum);
 }
 
 /// Reads verified blocks from front to back.
@@ -320,6 +346,7 @@ impl Blocks {
             2 => BlockKind::Records,
             3 => BlockKind::Payloads,
             4 => BlockKind::End,
+            5 => BlockKind::ShortRecords,
             other => return Err(Error::corrupt(format!("read snapshot: block kind {other} is not known"))),
         };
         Ok((kind, payload.into()))

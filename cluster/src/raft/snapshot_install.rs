@@ -44,7 +44,7 @@ pub async fn install(
 pub async fn resume(store: &MetadataStore, keys: &Arc<GroupKeys>, files: &SnapshotFiles) -> Result<()> {
     let install = Install { store: store.clone(), keys: keys.clone(), files: files.clone() };
     let resumed = blocking(move || {
-        if !install.has_intent()? {
+        if !has_intent(&install.files, install.keys.group())? {
             return Ok(false);
         }
         let file = install.files.open(&install.files.staging_path(install.keys.group()))?;
@@ -57,6 +57,14 @@ pub async fn resume(store: &MetadataStore, keys: &Arc<GroupKeys>, files: &Snapsh
         finish(store, keys, files).await?;
     }
     Ok(())
+}
+
+/// Returns the size of the snapshot that `resume` would install, or 0. Blocks.
+pub fn interrupted_bytes(files: &SnapshotFiles, group: GroupId) -> engine::Result<u64> {
+    if !has_intent(files, group)? {
+        return Ok(0);
+    }
+    files.fs.open(&files.staging_path(group), OpenMode::Read).and_then(|file| file.bytes()).context("open snapshot")
 }
 
 async fn finish(store: &MetadataStore, keys: &Arc<GroupKeys>, files: &SnapshotFiles) -> Result<()> {
@@ -86,14 +94,6 @@ impl Install {
         fs.sync_directory(&self.files.directory).context("begin install")
     }
 
-    fn has_intent(&self) -> engine::Result<bool> {
-        match self.files.fs.open(&self.intent_path(), OpenMode::Read) {
-            Ok(_) => Ok(true),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-            Err(error) => Err(engine::Error::io("look for a begun install", error)),
-        }
-    }
-
     fn remove_intent_and_file(&self) -> engine::Result<()> {
         let fs = &*self.files.fs;
         // The intent is removed first, because an intent without its file could not be resumed.
@@ -113,7 +113,7 @@ impl Install {
         file.for_each_block(&*self.files.fs, |kind, payload| {
             let mut batch = self.store.batch();
             let mut bad_blob = false;
-            for_each_pair(&payload, &mut |key, value| match (kind, <[u8; BlobId::BYTES]>::try_from(key)) {
+            for_each_pair(kind, &payload, &mut |key, value| match (kind, <[u8; BlobId::BYTES]>::try_from(key)) {
                 (BlockKind::Payloads, Ok(blob)) => batch.put_inline(BlobId::from_bytes(blob), value),
                 (BlockKind::Payloads, Err(_)) => bad_blob = true,
                 _ => batch.put(key, value),
@@ -121,7 +121,7 @@ impl Install {
             if bad_blob {
                 return Err(engine::Error::corrupt("install snapshot: a payload has no valid blob id"));
             }
-            self.store.apply(batch)
+            self.store.apply_bulk(batch)
         })?;
         // The records of the file should contain this position. It is written again in case a bug of the writer made
         // them older.
@@ -131,8 +131,19 @@ impl Install {
     }
 
     fn intent_path(&self) -> PathBuf {
-        let GroupId(group) = self.keys.group();
-        self.files.directory.join(format!("group-{group}.install"))
+        intent_path(&self.files, self.keys.group())
+    }
+}
+
+fn intent_path(files: &SnapshotFiles, group: GroupId) -> PathBuf {
+    files.directory.join(format!("group-{}.install", group.0))
+}
+
+fn has_intent(files: &SnapshotFiles, group: GroupId) -> engine::Result<bool> {
+    match files.fs.open(&intent_path(files, group), OpenMode::Read) {
+        Ok(_) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(engine::Error::io("look for a begun install", error)),
     }
 }
 

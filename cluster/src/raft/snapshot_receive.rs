@@ -1,7 +1,7 @@
 //! Snapshot receive: writes the blocks of a leader's snapshot to the staging file of a group, which is then installed.
 //! Owns: which transfer may write to the staging file of a group, the order of its blocks, and their rate.
 //! Does not own: verifying the file (`snapshot_file`), installing it (`snapshot_install`).
-//! Invariant: the staging file of a group is never written to while it is being installed.
+//! Invariant: the bytes of a group's staging file never change while it is being installed.
 
 use std::collections::BTreeMap;
 use std::io::IoSlice;
@@ -9,8 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use onggi_storage_engine::env::{DiskFile, OpenMode};
+use futures::FutureExt;
+use futures::future::{BoxFuture, Shared};
+use onggi_storage_engine::env::{DiskFile, OpenMode, spawn};
 use parking_lot::Mutex;
+use tokio::task::JoinError;
 use tokio::time::Instant;
 
 use super::snapshot_file::{SnapshotFile, SnapshotFiles};
@@ -40,7 +43,18 @@ pub struct SnapshotReceiver {
 #[derive(Default)]
 struct Slots {
     by_group: BTreeMap<GroupId, Slot>,
+    /// The last transfer of each group that was ended, until the next one begins.
+    ended: BTreeMap<GroupId, Ended>,
     last_transfer: u64,
+}
+
+/// Errors are shared as kind and text.
+type Installed = std::result::Result<Vote, (ErrorKind, Arc<str>)>;
+
+struct Ended {
+    from: NodeId,
+    transfer: u64,
+    installed: Shared<BoxFuture<'static, Installed>>,
 }
 
 enum Slot {
@@ -136,14 +150,15 @@ impl SnapshotReceiver {
         }))
     }
 
-    /// Writes a block, and returns when the next one may come.
+    /// Writes a block, and returns when the next one may come. The last block may come again.
     pub async fn block(&self, from: NodeId, group: GroupId, transfer: u64, offset: u64, block: Bytes) -> Result<()> {
         let bytes = block.len() as u64;
         let (file, latest) = {
             let mut slots = self.slots.lock();
             let receiving = slots.transfer(from, group, transfer)?;
             let end = offset.saturating_add(bytes);
-            if offset != receiving.next_offset || end > receiving.bytes {
+            let is_in_turn = offset == receiving.next_offset || end == receiving.next_offset;
+            if !is_in_turn || end > receiving.bytes {
                 let context = format!("snapshot of group {}: unexpected block from {offset} to {end}", group.0);
                 return Err(Error::new(ErrorKind::Conflict, context));
             }
@@ -187,7 +202,10 @@ impl SnapshotReceiver {
                 .file
                 .sync_data()
                 .map_err(|error| Error::caused_by(ErrorKind::Internal, "sync snapshot", error))?;
-            Ok(files.open(&files.staging_path(group))?)
+            let file = files.open(&files.staging_path(group))?;
+            // The disk may have filled up during a long transfer, and an install cannot be undone.
+            files.disk.check_space(receiving.bytes)?;
+            Ok(file)
         };
         let file = blocking::run("check snapshot", prove).await?;
         if file.group() != group {
@@ -199,11 +217,37 @@ impl SnapshotReceiver {
         Ok((received, file))
     }
 
+    /// Runs `install`, which ends and installs a transfer, in a task of its own. A sender that asks again gets the result
+    /// of its first call.
+    pub fn install_once(
+        &self,
+        from: NodeId,
+        group: GroupId,
+        transfer: u64,
+        install: BoxFuture<'static, Result<Vote>>,
+    ) -> BoxFuture<'static, Result<Vote>> {
+        let mut slots = self.slots.lock();
+        let known = slots.ended.get(&group).filter(|ended| ended.from == from && ended.transfer == transfer);
+        let known = known.map(|ended| ended.installed.clone());
+        let installed = known.unwrap_or_else(|| {
+            let task = spawn(install);
+            let result = async move {
+                let panicked = |panic: JoinError| Err(Error::caused_by(ErrorKind::Internal, "install snapshot", panic));
+                let result: Result<Vote> = task.await.unwrap_or_else(panicked);
+                result.map_err(|error| (error.kind(), Arc::<str>::from(error.to_string())))
+            };
+            result.boxed().shared()
+        });
+        slots.ended.insert(group, Ended { from, transfer, installed: installed.clone() });
+        installed.map(|installed| installed.map_err(|(kind, text)| Error::new(kind, &*text))).boxed()
+    }
+
     /// Reserves the group, so that nobody else can create or install its staging file.
     fn reserve(self: &Arc<Self>, group: GroupId) -> Result<Opening> {
         let mut slots = self.slots.lock();
         slots.admit(group)?;
         slots.by_group.insert(group, Slot::Opening);
+        slots.ended.remove(&group);
         Ok(Opening { receiver: self.clone(), group, is_over: false })
     }
 }

@@ -110,6 +110,21 @@ impl Database {
         self.scan_with(cf, range, direction, options)
     }
 
+    /// Like `scan_past_cache`, at a moment.
+    pub fn scan_past_cache_at<'a>(&'a self, moment: &'a Moment<'_>, cf: ColumnFamily, range: &KeyRange) -> Scan<'a> {
+        let mut options = ReadOptions::default();
+        options.fill_cache(false);
+        options.set_snapshot(moment);
+        self.scan_with(cf, range, Direction::Forward, options)
+    }
+
+    /// Whether flushes or compactions are so far behind that RocksDB will soon delay every write. It does so from three
+    /// full memtables, or 20 tables in level 0.
+    pub fn is_behind(&self, cf: ColumnFamily) -> bool {
+        let of = |name: &str| self.0.property_int_value_cf(self.handle(cf), name).ok().flatten().unwrap_or(0);
+        of("rocksdb.num-immutable-mem-table") >= 2 || of("rocksdb.num-files-at-level0") >= 12
+    }
+
     pub fn status(&self) -> RocksStatus {
         let database = |name: &str| self.0.property_int_value(name).ok().flatten().unwrap_or(0);
         let family = |cf: ColumnFamily, name: &str| {

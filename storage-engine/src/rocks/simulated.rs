@@ -171,6 +171,13 @@ impl Database {
         })
     }
 
+    pub fn scan_past_cache_at<'a>(&'a self, moment: &'a Moment<'_>, cf: ColumnFamily, range: &KeyRange) -> Scan<'a> {
+        match (self, moment) {
+            (Self::Rocks(db), Moment::Rocks(moment)) => Scan(Kind::Rocks(db.scan_past_cache_at(moment, cf, range))),
+            _ => self.scan_at(moment, cf, range, Direction::Forward, ReadTier::All),
+        }
+    }
+
     /// Returns the files, which a database in memory does not have.
     pub fn files(&self) -> Option<&database::Database> {
         match self {

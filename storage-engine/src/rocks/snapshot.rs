@@ -8,7 +8,7 @@ use super::{ColumnFamily, Direction, KeyRange, Moment, Rocks, Scan};
 use crate::error::Result;
 use crate::rocks::fault::fault;
 
-/// RocksDB cannot remove old data that a snapshot sees, so keep it for seconds, not hours.
+/// RocksDB cannot remove old data that a snapshot sees, so keep it for minutes, not hours.
 pub struct Snapshot {
     // Must be dropped first, because it releases itself in the database, which `rocks` keeps open.
     moment: Moment<'static>,
@@ -38,6 +38,11 @@ impl Snapshot {
 
     pub fn scan(&self, cf: ColumnFamily, range: &KeyRange, direction: Direction) -> Scan<'_> {
         Scan::new(&self.rocks, self.rocks.inner.database.scan_at(&self.moment, cf, range, direction, self.tier()))
+    }
+
+    /// Scans forward, and pushes nothing out of the block cache. Blocks.
+    pub fn scan_past_cache(&self, cf: ColumnFamily, range: &KeyRange) -> Scan<'_> {
+        Scan::new(&self.rocks, self.rocks.inner.database.scan_past_cache_at(&self.moment, cf, range))
     }
 
     fn tier(&self) -> ReadTier {

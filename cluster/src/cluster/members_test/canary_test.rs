@@ -51,7 +51,10 @@ async fn no_encrypted_body_can_be_read_in_a_snapshot() {
             let files = nodes.faults[&node].removed_snapshots.lock();
             files.iter().any(|file| file.windows(text.len()).any(|window| window == text))
         };
-        until("a snapshot has the plain body", async || holds(&PLAIN)).await;
+        // The sender writes no file.
+        if node != FIRST {
+            until("a snapshot has the plain body", async || holds(&PLAIN)).await;
+        }
         assert!(!holds(&SECRET), "{node:?}");
     }
 }

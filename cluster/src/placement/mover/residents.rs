@@ -39,7 +39,7 @@ impl LocalGroups {
     /// Runs until `stop`.
     pub async fn run(mut self, stop: CancellationToken) {
         loop {
-            let settled = match self.settle().await {
+            let settled = match self.settle(&BTreeSet::new()).await {
                 Ok(settled) => self.finish_retirements().await.map(|()| settled),
                 Err(error) => Err(error),
             };
@@ -60,11 +60,20 @@ impl LocalGroups {
         }
     }
 
+    /// Opens and retires groups before the node serves requests. A group that would take minutes is left to `run`, and
+    /// its other replicas answer for it meanwhile.
+    pub async fn settle_at_start(&self) -> Result<Settled> {
+        let placement = self.parts.placement.now();
+        let closed: Vec<GroupId> =
+            placement.known_groups().filter(|group| self.parts.groups.find(*group).is_none()).collect();
+        self.settle(&self.parts.groups.slow_to_open(closed).await?).await
+    }
+
     /// Opens and retires all groups that are due, concurrently. When a node starts, its groups share the syncs of their
     /// elections.
-    pub async fn settle(&self) -> Result<Settled> {
+    async fn settle(&self, except: &BTreeSet<GroupId>) -> Result<Settled> {
         let placement = self.parts.placement.now();
-        let of_owners = placement.known_groups().filter(|group| *group != GroupId::SYSTEM);
+        let of_owners = placement.known_groups().filter(|group| *group != GroupId::SYSTEM && !except.contains(group));
         // There are many groups, and opening one takes much memory, so nothing is started for a group that needs no
         // change.
         let of_owners = of_owners.filter(|group| !self.is_at_rest(&placement, *group));

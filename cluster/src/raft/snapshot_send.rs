@@ -1,0 +1,201 @@
+//! Snapshot send: sends the state of a group to a follower that lacks purged log entries.
+//! Owns: the order of the steps, their time limits, and repeating a step whose answer was lost.
+//! Does not own: the bytes (`snapshot_file`).
+//! Invariant: nothing is written to this disk, so that a full one can give its groups away.
+//!
+//! Steps: ask whether the follower would accept a snapshot, read the state to learn its size, offer it until it is
+//! accepted, read it again and send it, and end the transfer, which the follower answers once it has installed the
+//! snapshot. While the follower is down, openraft tries again five times a second, but the first step fails and nothing is
+//! read.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use onggi_storage_engine::format::Record;
+use openraft::errors::{StreamingError, Unreachable};
+use openraft::raft::SnapshotResponse;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+
+use crate::blocking;
+use crate::error::{Error, ErrorKind};
+use crate::id::GroupId;
+use crate::peer::{Method, Payload};
+use crate::raft::format::VoteRecord;
+use crate::raft::message::{SnapshotBegin, SnapshotBegun, SnapshotBlock, SnapshotEnd};
+use crate::raft::network::{PeerGroup, decode, rpc_error};
+use crate::raft::options::{TypeConfig, Vote};
+use crate::raft::snapshot::{GroupState, SnapshotData};
+use crate::raft::snapshot_file::SnapshotEncoder;
+
+/// Time limits of a step: for one call, and for all calls together.
+#[derive(Clone, Copy)]
+struct Limits {
+    call: Duration,
+    total: Duration,
+}
+
+/// The follower only writes a block to a file.
+const BLOCK: Limits = Limits { call: Duration::from_secs(10), total: Duration::from_secs(30) };
+
+/// The follower verifies the whole file, and writes it to its store. Release 0.2.0 refuses a second call.
+const END: Limits = Limits { call: Duration::from_secs(10 * 60), total: Duration::from_secs(24 * 60 * 60) };
+
+/// For how long, and how often, a follower is asked that is busy with others, or briefly away. Otherwise the state would
+/// have to be read from its beginning again.
+const AWAY_TIME_MAX: Duration = Duration::from_secs(10);
+
+const AWAY_PAUSE: Duration = Duration::from_millis(500);
+
+/// Shortest pause after the state was read in vain, for example because the follower has no space for it.
+const READ_AGAIN_AFTER: Duration = Duration::from_secs(30);
+
+type SendError = StreamingError<TypeConfig>;
+
+type Result<T> = std::result::Result<T, SendError>;
+
+/// The snapshots that this node sends or has sent, which decide how much of a log is kept (`log`).
+#[derive(Default)]
+pub struct SentSnapshots {
+    /// The pairs of each group's largest snapshot. Each transfer holds a clone.
+    pairs: Mutex<BTreeMap<GroupId, Arc<AtomicU64>>>,
+}
+
+impl SentSnapshots {
+    pub fn is_sending(&self, group: GroupId) -> bool {
+        self.pairs.lock().get(&group).is_some_and(|pairs| Arc::strong_count(pairs) > 1)
+    }
+
+    pub fn pairs(&self, group: GroupId) -> u64 {
+        self.pairs.lock().get(&group).map_or(0, |pairs| pairs.load(Ordering::Relaxed))
+    }
+
+    /// The transfer lasts until the result is dropped.
+    fn begin(&self, group: GroupId) -> Arc<AtomicU64> {
+        self.pairs.lock().entry(group).or_default().clone()
+    }
+}
+
+pub async fn send(target: &PeerGroup, vote: Vote, snapshot: SnapshotData) -> Result<SnapshotResponse<TypeConfig>> {
+    let SnapshotData::State(state) = snapshot else {
+        return Err(unreachable(&Error::new(ErrorKind::Internal, "send snapshot: it has no state")));
+    };
+    // Asked before waiting for a permit, so that groups with a reachable follower do not wait for others.
+    begin(target, vote, 0).await?;
+    let pairs = target.network.sent.begin(target.group);
+    // The semaphore is never closed.
+    let permit = target.network.sending.acquire().await;
+    target.network.snapshots_sent.fetch_add(1, Ordering::Relaxed);
+    let begun = Instant::now();
+    let offered = measure_and_offer(target, vote, state.clone(), &pairs).await;
+    let (file_bytes, transfer) = match offered {
+        Ok(accepted) => accepted,
+        Err(error) => {
+            drop((permit, state, pairs));
+            sleep(READ_AGAIN_AFTER.max(begun.elapsed())).await;
+            return Err(error);
+        }
+    };
+    send_blocks(target, transfer, state).await?;
+    drop(permit);
+    let end = SnapshotEnd { group: target.group, transfer };
+    let answer = call(target, Method::RAFT_SNAPSHOT_END, vec![end.to_bytes()], END).await?;
+    tracing::info!(group = target.group.0, peer = target.peer.0, bytes = file_bytes, "sent a snapshot");
+    let VoteRecord(vote) = decode(&answer)?;
+    Ok(SnapshotResponse::new(vote))
+}
+
+/// Returns the size of the snapshot, and the number of its transfer.
+async fn measure_and_offer(
+    target: &PeerGroup,
+    vote: Vote,
+    state: Arc<GroupState>,
+    pairs: &AtomicU64,
+) -> Result<(u64, u64)> {
+    let (mut encoder, mut piece) = read_first(state).await?;
+    let mut file_bytes = 0;
+    while let Some(bytes) = piece {
+        file_bytes += bytes.len() as u64;
+        pairs.fetch_max(encoder.pairs(), Ordering::Relaxed);
+        (encoder, piece) = read_next(encoder).await?;
+    }
+    let end = Instant::now() + AWAY_TIME_MAX;
+    loop {
+        match begin(target, vote, file_bytes).await {
+            Ok(transfer) => return Ok((file_bytes, transfer)),
+            Err(error) if Instant::now() >= end => return Err(error),
+            Err(_) => sleep(AWAY_PAUSE).await,
+        }
+    }
+}
+
+/// Offers a snapshot, and returns the number of the transfer. If `file_bytes` is 0, only asks whether a snapshot would
+/// be accepted.
+async fn begin(target: &PeerGroup, vote: Vote, file_bytes: u64) -> Result<u64> {
+    let begin = SnapshotBegin { group: target.group, vote, file_bytes };
+    let begun = target.call(Method::RAFT_SNAPSHOT_BEGIN, vec![begin.to_bytes()], BLOCK.call).await?;
+    let SnapshotBegun(transfer) = decode(&begun)?;
+    Ok(transfer)
+}
+
+/// Reads each block while the one before is on its way.
+async fn send_blocks(target: &PeerGroup, transfer: u64, state: Arc<GroupState>) -> Result<()> {
+    let (mut encoder, mut piece) = read_first(state).await?;
+    let mut offset = 0;
+    while let Some(bytes) = piece {
+        let block = SnapshotBlock { group: target.group, transfer, offset, bytes: Bytes::from(bytes) };
+        offset += block.bytes.len() as u64;
+        let sending = call(target, Method::RAFT_SNAPSHOT_BLOCK, block.to_payload(), BLOCK);
+        let (sent, next) = futures::future::join(sending, read_next(encoder)).await;
+        sent?;
+        (encoder, piece) = next?;
+    }
+    Ok(())
+}
+
+/// Repeats a call whose answer was lost, because the transfer of a large group may well outlast a connection.
+async fn call(target: &PeerGroup, method: Method, payload: Payload, limits: Limits) -> Result<Bytes> {
+    let deadline = Instant::now() + limits.total;
+    let mut back_by: Option<Instant> = None;
+    loop {
+        let answer = target.network.peers.call(target.peer, method, payload.clone(), limits.call).await;
+        let (failure, now) = (answer.as_ref().err().map(Error::kind), Instant::now());
+        match failure {
+            Some(ErrorKind::OutcomeUnknown) if now < deadline => back_by = Some(now + AWAY_TIME_MAX),
+            Some(ErrorKind::Unavailable) if back_by.is_some_and(|back_by| now < back_by) => {}
+            _ => return answer.map_err(|error| SendError::from(rpc_error(&error))),
+        }
+        sleep(AWAY_PAUSE).await;
+    }
+}
+
+/// An encoder, and the piece that it has made last.
+type Read = (SnapshotEncoder, Option<Vec<u8>>);
+
+async fn read_first(state: Arc<GroupState>) -> Result<Read> {
+    let read = blocking::run("read a snapshot", move || with_piece(SnapshotEncoder::new(state)?));
+    read.await.map_err(|error| unreadable(&error))
+}
+
+async fn read_next(encoder: SnapshotEncoder) -> Result<Read> {
+    blocking::run("read a snapshot", move || with_piece(encoder)).await.map_err(|error| unreadable(&error))
+}
+
+fn with_piece(mut encoder: SnapshotEncoder) -> crate::error::Result<Read> {
+    let piece = encoder.next_piece()?;
+    Ok((encoder, piece))
+}
+
+fn unreadable(error: &Error) -> SendError {
+    tracing::warn!(%error, "could not read a snapshot for a member that needs it");
+    unreachable(error)
+}
+
+/// Used for failures of this node, too. openraft then waits and tries again, instead of stopping the leader because of
+/// one follower.
+fn unreachable(error: &Error) -> SendError {
+    Unreachable::new(error).into()
+}
