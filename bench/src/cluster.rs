@@ -4,8 +4,11 @@
 //! Does not own: processes (`nodes`), clients that record what they see (`probes`), the load of the throughput step
 //! (`s3`).
 
+pub mod large_bucket;
 mod nodes;
+pub mod one_owner;
 mod probes;
+mod writers;
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -29,6 +29,13 @@ impl Figures {
         Ok(Self { cores: std::thread::available_parallelism()?.get(), rows })
     }
 
+    /// Adds a figure of a long run, and shows it at once on standard error.
+    pub fn tell(&mut self, name: impl Into<String>, value: f64, unit: &'static str) {
+        let figure = Figure::new(name, value, unit);
+        eprintln!("{}: {value:.2} {unit}", figure.name);
+        self.rows.push(figure);
+    }
+
     pub fn print(&self, json: bool) -> anyhow::Result<()> {
         if json {
             println!("{}", serde_json::to_string_pretty(self)?);

@@ -1,7 +1,7 @@
 //! `bench` measures this machine, S3 servers, drives and clusters, and compares two servers.
 //! Owns: the command line.
-//! Does not own: starting servers, which must be running. Only `bench cluster`, `bench disks` and
-//! `bench hard-disks` start their own, because they also kill nodes and take disks away.
+//! Does not own: starting servers, which must be running. Only the commands with `--binary` start their own, because
+//! they also stop nodes and take disks away.
 
 mod calibration;
 mod cluster;
@@ -49,6 +49,10 @@ enum Command {
     /// Start a cluster on this machine and measure throughput, and what clients see while nodes die and groups split,
     /// move and are repaired.
     Cluster(cluster::ClusterOptions),
+    /// Fill one bucket with many millions of objects, and measure start, reads, writes and a move to another node.
+    LargeBucket(cluster::large_bucket::LargeBucketOptions),
+    /// Measure how evenly the buckets of one owner use six nodes, before and after their group is split.
+    OneOwner(cluster::one_owner::OneOwnerOptions),
     /// Plan simulated clusters of up to 1,000 nodes and compute their balance, the copies of each change, and the
     /// probability of data loss.
     Placement(placement::PlacementOptions),
@@ -61,6 +65,10 @@ fn main() -> anyhow::Result<()> {
         Command::S3(options) => runtime()?.block_on(s3::run(&options))?.print(arguments.json),
         Command::Drive(options) => runtime()?.block_on(drive::run(options))?.print(arguments.json),
         Command::Cluster(options) => runtime()?.block_on(cluster::run(&options))?.print(arguments.json),
+        Command::LargeBucket(options) => {
+            runtime()?.block_on(cluster::large_bucket::run(&options))?.print(arguments.json)
+        }
+        Command::OneOwner(options) => runtime()?.block_on(cluster::one_owner::run(&options))?.print(arguments.json),
         Command::Placement(options) => placement::run(&options)?.print(arguments.json),
         Command::Compare(options) => runtime()?.block_on(compare::run(&options))?.print(arguments.json),
         Command::Disks(options) => runtime()?.block_on(disks::run(&options))?.print(arguments.json),

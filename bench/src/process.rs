@@ -1,4 +1,4 @@
-//! CPU time and disk I/O of a server's process, read from /proc. These counts vary less between runs than times do.
+//! CPU time, disk I/O and memory of a server's process, read from /proc. These counts vary less between runs than times do.
 
 use anyhow::Context;
 use serde::Serialize;
@@ -31,6 +31,13 @@ impl ProcessCounters {
             read_bytes: self.read_bytes.saturating_sub(before.read_bytes),
         }
     }
+}
+
+/// Returns the most memory that the process has had resident.
+pub fn peak_memory_bytes(pid: u32) -> anyhow::Result<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
+    let kib = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).context("the status has no VmHWM")?;
+    Ok(kib.trim_end_matches("kB").trim().parse::<u64>()? * 1024)
 }
 
 fn parse(stat: &str, io: &str) -> Option<ProcessCounters> {

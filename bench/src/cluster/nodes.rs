@@ -1,29 +1,30 @@
 //! Processes of one cluster, on loopback and one disk.
 //! Owns: starting and stopping them, and the commands of an operator. Dropping it kills the processes and deletes their
-//! data.
+//! data, unless that is kept.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::task::block_in_place;
 use tokio::time::{Instant, sleep};
 
 use super::ClusterOptions;
 use crate::endpoint::Endpoint;
-use crate::process::ProcessCounters;
+use crate::process::{self, ProcessCounters};
 use crate::prometheus;
 
 const ACCESS_KEY: &str = "bench";
 const SECRET_KEY: &str = "bench-secret-key";
-/// Replicas of each group.
+/// Replicas of each group, where one failure is tolerated.
 pub const COPIES: usize = 3;
 const READY_LINES_MAX: usize = 50;
 /// Long enough to move 257 groups, or a gigabyte.
@@ -37,7 +38,11 @@ pub struct Nodes {
     nodes: Vec<Node>,
     binary: PathBuf,
     settings: Vec<String>,
-    directory: TempDir,
+    /// Replicas that each owner group has when it is settled.
+    copies: usize,
+    directory: PathBuf,
+    /// Deletes the directory.
+    _temporary: Option<TempDir>,
 }
 
 struct Node {
@@ -51,34 +56,95 @@ struct Node {
 impl Nodes {
     /// Starts the requested number of nodes and waits until every group is in its place.
     pub async fn of(options: &ClusterOptions, settings: &[String]) -> anyhow::Result<Self> {
-        let (binary, directory) = (options.binary.canonicalize()?, TempDir::new_in(&options.folder)?);
-        let mut nodes = Self { nodes: Vec::new(), binary, settings: settings.to_vec(), directory };
-        nodes.add(None)?;
-        nodes.join(usize::from(options.nodes) - 1).await?;
+        Self::temporary(&options.binary, &options.folder, usize::from(options.nodes), COPIES, settings).await
+    }
+
+    /// Like `of`, for groups with so many copies.
+    pub async fn temporary(
+        binary: &Path,
+        folder: &Path,
+        count: usize,
+        copies: usize,
+        settings: &[String],
+    ) -> anyhow::Result<Self> {
+        let temporary = TempDir::new_in(folder)?;
+        let mut nodes = Self::kept(binary, temporary.path(), settings)?;
+        (nodes.copies, nodes._temporary) = (copies, Some(temporary));
+        nodes.start()?;
+        nodes.join(count - 1).await?;
         Ok(nodes)
+    }
+
+    /// Returns the nodes that an earlier run has left in `directory`, if any. None of them is running.
+    pub fn kept(binary: &Path, directory: &Path, settings: &[String]) -> anyhow::Result<Self> {
+        std::fs::create_dir_all(directory)?;
+        let (binary, directory, settings) = (binary.canonicalize()?, directory.canonicalize()?, settings.to_vec());
+        let mut nodes = Self { nodes: Vec::new(), binary, settings, copies: COPIES, directory, _temporary: None };
+        loop {
+            let data_dir = nodes.next_data_dir();
+            let Ok(addresses) = std::fs::read(data_dir.with_extension("addresses")) else { return Ok(nodes) };
+            let [s3, web, peer]: [String; 3] = serde_json::from_slice(&addresses)?;
+            nodes.nodes.push(Node { process: None, data_dir, s3, web, peer });
+        }
+    }
+
+    /// Starts all nodes together, because they may wait for each other, or the first one if there is none.
+    pub fn start(&mut self) -> anyhow::Result<()> {
+        if self.nodes.is_empty() {
+            return self.add(None);
+        }
+        for node in 0..self.count() {
+            let process = self.spawn(&self.nodes[node], None)?;
+            self.nodes[node].process = Some(process);
+        }
+        self.nodes.iter_mut().filter_map(|node| node.process.as_mut()).try_for_each(wait_until_ready)
+    }
+
+    /// Stops the running nodes as a service manager does, so that they flush their stores.
+    pub fn stop(&mut self) -> anyhow::Result<()> {
+        for mut process in self.nodes.iter_mut().filter_map(|node| node.process.take()) {
+            kill_process(Pid::from_child(&process), Signal::TERM)?;
+            let status = block_in_place(|| process.wait())?;
+            ensure!(status.success(), "a node ended with {status}");
+        }
+        Ok(())
     }
 
     /// Adds nodes and waits until every group is in its place.
     pub async fn join(&mut self, count: usize) -> anyhow::Result<()> {
         for _ in 0..count {
-            let token = self.admin(&["token", "create"]).await?;
-            let token = token["token"].as_str().context("the answer has no token")?.to_owned();
-            self.add(Some(&token))?;
+            self.admit().await?;
         }
         self.settle().await
     }
 
+    /// Adds a node, and waits for no move.
+    pub async fn admit(&mut self) -> anyhow::Result<()> {
+        let token = self.admin(&["token", "create"]).await?;
+        self.add(Some(token["token"].as_str().context("the answer has no token")?))
+    }
+
     fn add(&mut self, token: Option<&str>) -> anyhow::Result<()> {
         let free = || Ok::<_, std::io::Error>(TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string());
-        let data_dir = self.directory.path().join(format!("n{}", self.nodes.len() + 1));
-        let mut node = Node { process: None, data_dir, s3: free()?, web: free()?, peer: free()? };
+        let mut node = Node { process: None, data_dir: self.next_data_dir(), s3: free()?, web: free()?, peer: free()? };
         let founder = self.nodes.first().map(|first| first.peer.clone());
         node.process = Some(self.run(&node, founder.zip(token.map(str::to_owned)))?);
+        let (note, addresses) = (node.data_dir.with_extension("addresses"), json!([node.s3, node.web, node.peer]));
         self.nodes.push(node);
-        Ok(())
+        Ok(std::fs::write(note, addresses.to_string())?)
+    }
+
+    fn next_data_dir(&self) -> PathBuf {
+        self.directory.join(format!("n{}", self.nodes.len() + 1))
     }
 
     fn run(&self, node: &Node, join: Option<(String, String)>) -> anyhow::Result<Child> {
+        let mut process = self.spawn(node, join)?;
+        wait_until_ready(&mut process)?;
+        Ok(process)
+    }
+
+    fn spawn(&self, node: &Node, join: Option<(String, String)>) -> anyhow::Result<Child> {
         let mut command = self.command();
         command.arg("server").arg("--data-dir").arg(&node.data_dir);
         command.args(["--s3-listen", &node.s3, "--web-listen", &node.web, "--peer-listen", &node.peer]);
@@ -90,18 +156,13 @@ impl Nodes {
             command.args(["--join", &member]).env("ONGGI_JOIN_TOKEN", token);
         }
         command.stderr(File::options().create(true).append(true).open(node.data_dir.with_extension("log"))?);
-        let mut process = command.stdout(Stdio::piped()).spawn().context("start a node")?;
-        let stdout = process.stdout.take().context("the node has no standard output")?;
-        let mut lines = BufReader::new(stdout).lines().take(READY_LINES_MAX);
-        let is_ready = block_in_place(|| lines.any(|line| line.is_ok_and(|line| line.starts_with("onggi ready "))));
-        ensure!(is_ready, "a node did not start");
-        Ok(process)
+        command.stdout(Stdio::piped()).spawn().context("start a node")
     }
 
     fn command(&self) -> Command {
         let mut command = Command::new(&self.binary);
         command.env("ONGGI_ROOT_ACCESS_KEY", ACCESS_KEY).env("ONGGI_ROOT_SECRET_KEY", SECRET_KEY);
-        command.current_dir(self.directory.path()).stdin(Stdio::null());
+        command.current_dir(&self.directory).stdin(Stdio::null());
         command
     }
 
@@ -112,6 +173,30 @@ impl Nodes {
     pub fn endpoints(&self, access_key: &str, secret_key: &str) -> anyhow::Result<Vec<Endpoint>> {
         let urls = self.nodes.iter().map(|node| format!("http://{access_key}:{secret_key}@{}", node.s3));
         urls.map(|url| Endpoint::parse(&url, None)).collect()
+    }
+
+    pub fn root_endpoints(&self) -> anyhow::Result<Vec<Endpoint>> {
+        self.endpoints(ACCESS_KEY, SECRET_KEY)
+    }
+
+    pub fn data_dir(&self, node: usize) -> &Path {
+        &self.nodes[node].data_dir
+    }
+
+    pub fn disk_bytes(&self, node: usize) -> u64 {
+        bytes_below(self.data_dir(node))
+    }
+
+    pub fn counters(&self, node: usize) -> anyhow::Result<ProcessCounters> {
+        ProcessCounters::read(self.pid(node)?)
+    }
+
+    pub fn peak_memory_bytes(&self, node: usize) -> anyhow::Result<u64> {
+        process::peak_memory_bytes(self.pid(node)?)
+    }
+
+    fn pid(&self, node: usize) -> anyhow::Result<u32> {
+        self.nodes[node].process.as_ref().map(Child::id).context("the node is not running")
     }
 
     /// Runs an admin command through the first node that is running.
@@ -202,7 +287,7 @@ impl Nodes {
                 .iter()
                 .filter(|group| group["id"] != 0);
             let has_place = |group: &Value| {
-                group["voters"].as_array().is_some_and(|voters| voters.len() == COPIES && is_placed(voters))
+                group["voters"].as_array().is_some_and(|voters| voters.len() == self.copies && is_placed(voters))
             };
             if is_still(&status) && owners.all(has_place) {
                 return Ok(());
@@ -229,6 +314,25 @@ impl Nodes {
         let running = self.nodes.iter().filter_map(|node| node.process.as_ref());
         running.map(|process| Ok(ProcessCounters::read(process.id())?.cpu_seconds)).sum()
     }
+}
+
+fn wait_until_ready(process: &mut Child) -> anyhow::Result<()> {
+    let stdout = process.stdout.take().context("the node has no standard output")?;
+    let mut lines = BufReader::new(stdout).lines().take(READY_LINES_MAX);
+    let is_ready = block_in_place(|| lines.any(|line| line.is_ok_and(|line| line.starts_with("onggi ready "))));
+    ensure!(is_ready, "a node did not start");
+    Ok(())
+}
+
+/// Counts neither holes nor space that is reserved beyond the end of a file, and skips files that vanish.
+fn bytes_below(directory: &Path) -> u64 {
+    let Ok(entries) = std::fs::read_dir(directory) else { return 0 };
+    let bytes = |entry: std::fs::DirEntry| match entry.metadata() {
+        Ok(metadata) if metadata.is_dir() => bytes_below(&entry.path()),
+        Ok(metadata) => metadata.len().min(metadata.blocks() * 512),
+        Err(_) => 0,
+    };
+    entries.flatten().map(bytes).sum()
 }
 
 /// A process stopped with SIGSTOP. It continues when this is dropped.

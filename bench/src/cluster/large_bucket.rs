@@ -1,0 +1,284 @@
+//! Measures one bucket with very many objects: start, reads, writes, and moving its group to another node.
+//! Owns: the phases, which can run one at a time on the same directory.
+//! Does not own: the objects (`objects`), and writing their records (`store`).
+
+mod objects;
+mod store;
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use bytes::Bytes;
+use http::{HeaderMap, Method};
+use rustix::fs::{Advice, fadvise};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::nodes::Nodes;
+use super::writers::{self, Load, Writers, quantile_ms};
+use crate::figures::Figures;
+use crate::s3::{Client, Request};
+use objects::{BUCKET, OBJECT_BYTES, OBJECTS_MAX, SOURCE};
+
+/// The filled objects are not in the log, so a new replica must get a snapshot. It does once the log was purged, which
+/// needs so many entries, and happens within this time after a start.
+const PURGED_ENTRIES: u64 = 3000;
+const PURGED_AFTER: Duration = Duration::from_secs(15);
+/// A new node has its format level and its volumes after this time.
+const FOUNDED_AFTER: Duration = Duration::from_secs(3);
+const SAMPLES: usize = 1000;
+const PAGES: usize = 50;
+const PUT_CLIENTS: usize = 32;
+const PUT_TIME: Duration = Duration::from_secs(8);
+/// Clients during the move, half of them through each node, and the pause between their PUTs.
+const MOVE_CLIENTS: usize = 4;
+const MOVE_PAUSE: Duration = Duration::from_millis(40);
+const MOVE_TIME_MAX: Duration = Duration::from_secs(6 * 60 * 60);
+const MIB: f64 = (1 << 20) as f64;
+
+#[derive(clap::Args)]
+pub struct LargeBucketOptions {
+    /// The `onggi` binary to run, of the same build as this tool.
+    #[arg(long)]
+    binary: PathBuf,
+    /// Directory for the data of two nodes, which is kept.
+    #[arg(long)]
+    dir: PathBuf,
+    /// Objects that the fill writes. They share the bytes of one object of 64 KiB.
+    #[arg(long, default_value_t = 100_000_000, value_parser = clap::value_parser!(u64).range(2..=OBJECTS_MAX))]
+    objects: u64,
+    /// Run only these phases.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    phase: Vec<Phase>,
+    /// A setting of the nodes, such as storage.repair_bytes_per_second=1GiB.
+    #[arg(long)]
+    set: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Phase {
+    /// Create a node, and write the records into its store.
+    Fill,
+    /// Start, LIST, HEAD, PUT and memory.
+    Measure,
+    /// Add a second node and drain the first, while clients write.
+    Move,
+    /// Read a sample of the objects, and count all records on the last node.
+    Check,
+}
+
+pub async fn run(options: &LargeBucketOptions) -> anyhow::Result<Figures> {
+    let wants = |phase: Phase| options.phase.is_empty() || options.phase.contains(&phase);
+    let mut figures = Figures::of(Vec::new())?;
+    let mut nodes = Nodes::kept(&options.binary, &options.dir, &options.set)?;
+    let note = options.dir.join("objects");
+    if wants(Phase::Fill) {
+        ensure!(nodes.count() == 0, "{} is in use: delete it, or leave out the fill", options.dir.display());
+        fill(&mut nodes, options.objects, &mut figures).await?;
+        std::fs::write(&note, options.objects.to_string())?;
+    }
+    let count: u64 = std::fs::read_to_string(&note).context("the directory was not filled")?.parse()?;
+    if ![Phase::Measure, Phase::Move, Phase::Check].into_iter().any(wants) {
+        return Ok(figures);
+    }
+    for node in 0..nodes.count() {
+        drop_from_page_cache(&nodes.data_dir(node).join("rocks"))?;
+    }
+    let started = Instant::now();
+    nodes.start()?;
+    figures.tell("start with a cold page cache", started.elapsed().as_secs_f64(), "s");
+    if wants(Phase::Measure) {
+        measure(&nodes, count, &mut figures).await?;
+    }
+    if wants(Phase::Move) {
+        sleep_until(started + PURGED_AFTER).await;
+        move_group(&mut nodes, count, &mut figures).await?;
+    }
+    if wants(Phase::Check) {
+        check(&mut nodes, count, &mut figures).await?;
+    }
+    nodes.stop()?;
+    Ok(figures)
+}
+
+async fn fill(nodes: &mut Nodes, count: u64, figures: &mut Figures) -> anyhow::Result<()> {
+    nodes.start()?;
+    sleep(FOUNDED_AFTER).await;
+    let mut bucket = Bucket::on_last(nodes).await?;
+    bucket.ask(Method::PUT, "", "", Bytes::new()).await?;
+    let paths = Arc::new(|number: u64| format!("/{BUCKET}/first/{number:016x}"));
+    let load = Load { clients: PUT_CLIENTS, pause: Duration::ZERO, reads: false, paths };
+    let first = Writers::start(&nodes.root_endpoints()?, &load);
+    first.reach(PURGED_ENTRIES).await;
+    first.stop().await?;
+    bucket.ask(Method::PUT, SOURCE, "", writers::body(0, OBJECT_BYTES)).await?;
+    drop(bucket);
+    nodes.stop()?;
+    let (begun, before) = (Instant::now(), nodes.disk_bytes(0));
+    store::fill(nodes.data_dir(0), count).await?;
+    figures.tell(format!("fill of {count} objects"), begun.elapsed().as_secs_f64(), "s");
+    let bytes = nodes.disk_bytes(0).saturating_sub(before) as f64;
+    figures.tell("  on disk", bytes / MIB, "MiB");
+    figures.tell("  for each object", bytes / count as f64, "bytes");
+    Ok(())
+}
+
+async fn measure(nodes: &Nodes, count: u64, figures: &mut Figures) -> anyhow::Result<()> {
+    let last = nodes.count() - 1;
+    figures.tell("  memory", nodes.peak_memory_bytes(last)? as f64 / MIB, "MiB");
+    let mut bucket = Bucket::on_last(nodes).await?;
+    let lists = [
+        ("the first page", "list-type=2&prefix=tenants%2F", objects::key(0)),
+        ("the tenants, with a delimiter", "delimiter=%2F&list-type=2&prefix=tenants%2F", "tenants/00000/".to_owned()),
+    ];
+    for (what, query, expected) in lists {
+        for when in ["cold", "again"] {
+            let took = bucket.list(query, &expected).await?;
+            figures.tell(format!("LIST of {what}, {when}"), took.as_secs_f64() * 1000.0, "ms");
+        }
+    }
+    let mut pages = Vec::new();
+    for _ in 0..PAGES {
+        let after: u64 = rand::random_range(0..count - 1);
+        let query = format!("list-type=2&start-after={}", objects::key(after).replace('/', "%2F"));
+        pages.push(bucket.list(&query, &objects::key(after + 1)).await?);
+    }
+    tell_times(figures, "LIST of a page in the middle, cold", pages);
+    let before = nodes.counters(last)?;
+    let heads = bucket.sample(Method::HEAD, count).await?;
+    tell_times(figures, "HEAD of a random key, cold", heads);
+    let read_bytes = nodes.counters(last)?.since(before).read_bytes as f64;
+    figures.tell("  read from the disk for each", read_bytes / SAMPLES as f64 / 1024.0, "KiB");
+
+    let writers = Writers::start(&nodes.root_endpoints()?[last..], &puts(count, PUT_CLIENTS, Duration::ZERO));
+    sleep(PUT_TIME).await;
+    let written = writers.stop().await?;
+    let what = format!("PUT of 4 KiB between random keys, {PUT_CLIENTS} clients");
+    figures.tell(what, written.requests_per_second(), "/s");
+    figures.tell("  p99", written.wait_ms(0.99), "ms");
+    figures.tell("peak memory", nodes.peak_memory_bytes(last)? as f64 / MIB, "MiB");
+    Ok(())
+}
+
+/// With two hosts, each group has one replica, so the drain copies it once.
+async fn move_group(nodes: &mut Nodes, count: u64, figures: &mut Figures) -> anyhow::Result<()> {
+    if nodes.count() == 1 {
+        nodes.admit().await?;
+    }
+    let endpoints = nodes.root_endpoints()?;
+    let writers = Writers::start(&endpoints, &puts(count, MOVE_CLIENTS, MOVE_PAUSE));
+    let (begun, mut peak_bytes) = (Instant::now(), [0_u64; 2]);
+    nodes.admin(&["node", "drain", "1"]).await?;
+    for seconds in 0_u64.. {
+        let bytes = [nodes.disk_bytes(0), nodes.disk_bytes(1)];
+        peak_bytes = [peak_bytes[0].max(bytes[0]), peak_bytes[1].max(bytes[1])];
+        // The status fails for a moment while the system group changes its leader.
+        if nodes.admin(&["cluster", "status"]).await.is_ok_and(|status| is_on_second_node(&status)) {
+            break;
+        }
+        ensure!(begun.elapsed() < MOVE_TIME_MAX, "the group has not moved after {MOVE_TIME_MAX:?}");
+        if seconds.is_multiple_of(15) {
+            eprintln!("after {} s, the new node has {} MiB", begun.elapsed().as_secs(), bytes[1] >> 20);
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
+    figures.tell("move to another node", begun.elapsed().as_secs_f64(), "s");
+    for (node, which) in ["old", "new"].into_iter().enumerate() {
+        figures.tell(format!("  peak disk space of the {which} node"), peak_bytes[node] as f64 / MIB, "MiB");
+        figures.tell(format!("  peak memory of the {which} node"), nodes.peak_memory_bytes(node)? as f64 / MIB, "MiB");
+    }
+    // The old node deletes its replica meanwhile.
+    sleep(Duration::from_secs(5)).await;
+    let written = writers.stop().await?;
+    figures.tell("  longest wait of a PUT", written.wait_ms(1.0), "ms");
+    figures.tell("  p99", written.wait_ms(0.99), "ms");
+    figures.tell("  retries", written.retries() as f64, "");
+    written.check(&endpoints[1..]).await?;
+    figures.tell("  PUTs, all of which were read back", written.objects() as f64, "");
+    Ok(())
+}
+
+fn is_on_second_node(status: &Value) -> bool {
+    let is_there = |group: &Value| group["id"] == 0 || group["voters"] == json!([2]);
+    status["groups"].as_array().is_some_and(|groups| !groups.is_empty() && groups.iter().all(is_there))
+}
+
+async fn check(nodes: &mut Nodes, count: u64, figures: &mut Figures) -> anyhow::Result<()> {
+    let mut bucket = Bucket::on_last(nodes).await?;
+    let gets = bucket.sample(Method::GET, count).await?;
+    tell_times(figures, "GET of a random key, with its ETag and bytes checked", gets);
+    drop(bucket);
+    nodes.stop()?;
+    for node in 0..nodes.count() {
+        figures.tell(format!("node {} has on disk", node + 1), nodes.disk_bytes(node) as f64 / MIB, "MiB");
+    }
+    let store::Counted { filled, all, counter } = store::count(nodes.data_dir(nodes.count() - 1)).await?;
+    ensure!(filled == count, "the last node has {filled} of the {count} objects of the fill");
+    ensure!(all == counter, "the bucket has {all} objects, but its counter says {counter}");
+    figures.tell("objects on the last node, as many as the counter says", all as f64, "");
+    Ok(())
+}
+
+/// PUTs of new keys, each right after a random one of the fill.
+fn puts(count: u64, clients: usize, pause: Duration) -> Load {
+    let paths = Arc::new(move |number: u64| format!("/{BUCKET}/{}.{number:016x}", objects::key(number % count)));
+    Load { clients, pause, reads: false, paths }
+}
+
+fn tell_times(figures: &mut Figures, what: &str, mut times: Vec<Duration>) {
+    times.sort_unstable();
+    figures.tell(format!("{what}: p50"), quantile_ms(&times, 0.5), "ms");
+    figures.tell("  p99", quantile_ms(&times, 0.99), "ms");
+}
+
+fn drop_from_page_cache(directory: &Path) -> anyhow::Result<()> {
+    for entry in std::fs::read_dir(directory)? {
+        let file = File::open(entry?.path())?;
+        fadvise(&file, 0, None, Advice::DontNeed)?;
+    }
+    Ok(())
+}
+
+/// One client of the bucket.
+struct Bucket(Client);
+
+impl Bucket {
+    /// The last node has the group, before and after the move.
+    async fn on_last(nodes: &Nodes) -> anyhow::Result<Self> {
+        let endpoint = nodes.root_endpoints()?.pop().context("there is no node")?;
+        Ok(Self(Client::connect(&endpoint, false).await?))
+    }
+
+    async fn ask(&mut self, method: Method, key: &str, query: &str, body: Bytes) -> anyhow::Result<(HeaderMap, Bytes)> {
+        let path = if key.is_empty() { format!("/{BUCKET}") } else { format!("/{BUCKET}/{key}") };
+        self.0.document(Request { method, path: &path, query, body }).await
+    }
+
+    /// Returns how long a page takes, which must have the key or prefix `expected`.
+    async fn list(&mut self, query: &str, expected: &str) -> anyhow::Result<Duration> {
+        let begun = Instant::now();
+        let (_, page) = self.ask(Method::GET, "", query, Bytes::new()).await?;
+        let took = begun.elapsed();
+        ensure!(String::from_utf8_lossy(&page).contains(&format!(">{expected}<")), "the page {query} lacks {expected}");
+        Ok(took)
+    }
+
+    /// Reads and checks the first object, the last one and random ones, and returns how long each took.
+    async fn sample(&mut self, method: Method, count: u64) -> anyhow::Result<Vec<Duration>> {
+        let expected = if method == Method::HEAD { Bytes::new() } else { writers::body(0, OBJECT_BYTES) };
+        let mut numbers = vec![0, count - 1];
+        numbers.resize_with(SAMPLES, || rand::random_range(0..count));
+        let mut times = Vec::new();
+        for number in numbers {
+            let (key, begun) = (objects::key(number), Instant::now());
+            let (headers, body) = self.ask(method.clone(), &key, "", Bytes::new()).await?;
+            times.push(begun.elapsed());
+            objects::check_headers(number, &headers)?;
+            ensure!(body == expected, "{key} has other bytes than were stored");
+        }
+        Ok(times)
+    }
+}
