@@ -13,6 +13,7 @@ use onggi_storage_engine::format::Record;
 use openraft::errors::RaftError;
 use openraft::raft::AppendEntriesResponse;
 use openraft::storage::Snapshot;
+use tokio::sync::Semaphore;
 
 use super::format::VoteRecord;
 use super::group::Group;
@@ -32,11 +33,17 @@ use crate::raft::options::{SnapshotMeta, TypeConfig, Vote};
 
 type Answer = BoxFuture<'static, Result<Payload>>;
 
+/// Appends that were answered here, and that openraft keeps until its next sync, all groups together. Reads send them at
+/// any rate, and a disk may hang for ever. Further ones wait for the sync, which makes the leader wait, too.
+const ANSWERED_EARLY_MAX: usize = 1024;
+
 /// Adds the handlers of the groups to `handlers`.
 pub fn serve_groups(groups: &Arc<GroupSet>, handlers: Handlers) -> Handlers {
     let receiver = Arc::new(SnapshotReceiver::new(groups.snapshot_files().clone(), groups.repair_rate().clone()));
+    let answered_early = Arc::new(Semaphore::new(ANSWERED_EARLY_MAX));
     let service = |serve: fn(&Service, NodeId, Bytes) -> Result<Answer>| {
-        let service = Service { groups: groups.clone(), receiver: receiver.clone() };
+        let service =
+            Service { groups: groups.clone(), receiver: receiver.clone(), answered_early: answered_early.clone() };
         move |from: Caller, payload: Bytes| -> Answer {
             let answer = node_of(from).and_then(|from| serve(&service, from, payload));
             answer.unwrap_or_else(|error| ready(Err(error)).boxed())
@@ -57,6 +64,7 @@ pub fn serve_groups(groups: &Arc<GroupSet>, handlers: Handlers) -> Handlers {
 struct Service {
     groups: Arc<GroupSet>,
     receiver: Arc<SnapshotReceiver>,
+    answered_early: Arc<Semaphore>,
 }
 
 impl Service {
@@ -82,13 +90,17 @@ impl Service {
             request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id)),
         )?;
         group.admit_entries(request.prev_log_id.as_ref(), &request.entries)?;
-        if is_answered_at_once(&group, &request) {
+        if is_answered_at_once(&group, &request)
+            && let Ok(permit) = self.answered_early.clone().try_acquire_owned()
+        {
             group.refusals.accepted();
             group.patience.heard();
             // The group still learns what is committed.
-            drop(queued_now(
-                async move { answered(&group, group.raft.append_entries(request).await.map(AppendAnswer)) },
-            ));
+            spawn(queued_now(async move {
+                let answer = group.raft.append_entries(request).await;
+                drop(permit);
+                answered(&group, answer.map(AppendAnswer))
+            }));
             return Ok(ready(Ok(vec![AppendAnswer(AppendEntriesResponse::Success).to_bytes()])).boxed());
         }
         let (term, previous) = (request.vote.leader_id.term, request.prev_log_id);
@@ -269,6 +281,8 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::peer::concatenate;
+    use crate::raft::message::encode_append;
     use crate::raft::options::{LeaderId, LogId};
     use crate::raft::test_nodes::{ALL, ANNA, BERTA, CLARA, Nodes, create_user};
     use crate::testing::simulate;
@@ -306,6 +320,34 @@ mod tests {
             let next = VoteRecord(Vote { leader_id, committed: false }).to_bytes();
             berta.log_store.save_vote(GroupId::SYSTEM.0, next).await.expect("saves");
             assert!(!is_answered(early), "Clara may lead");
+        });
+    }
+
+    #[test]
+    fn appends_that_were_answered_early_do_not_pile_up_behind_a_sync() {
+        simulate(1, async || {
+            let nodes = Nodes::start_as_voters().await;
+            let (anna, berta) = (nodes.system(ANNA), nodes.system(BERTA));
+            create_user(anna, "early").await.expect("commits");
+            let progress = anna.raft.watch_log_progress().get().expect("has a log");
+            let (vote, prev_log_id) = (progress.vote, progress.last_log_id);
+            let request = AppendRequest { vote, prev_log_id, entries: Vec::new(), leader_commit: None };
+            nodes.until("Berta has synced it", |_| is_answered_at_once(berta, &request)).await;
+
+            nodes.set_sync_time(BERTA, Duration::from_secs(1));
+            create_user(anna, "late").await.expect("commits with Clara");
+            let last = anna.status().last_log_index;
+            nodes.until("Berta has the entry", |_| berta.status().last_log_index == last).await;
+            let handlers = serve_groups(nodes.groups(BERTA), Handlers::new());
+            let payload = concatenate(encode_append(GroupId::SYSTEM, &request));
+            let is_early = || {
+                let answer = handlers.handle(Caller::Node(ANNA), Method::RAFT_APPEND, payload.clone());
+                answer.now_or_never().is_some_and(|answer| answer.is_ok())
+            };
+            assert!((0..ANSWERED_EARLY_MAX).all(|_| is_early()));
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            assert!(!is_early(), "openraft still has all of them");
+            nodes.until("the sync has ended", |_| is_early()).await;
         });
     }
 
