@@ -154,8 +154,12 @@ impl Reader {
             Route::Owner(owner) => self.routing.placement.group_of(owner),
         };
         tokio::time::sleep(SLOW_CHECK_INTERVAL).await;
-        let _reading = self.routing.groups.system().reading();
-        while self.routing.local_group(group).is_ok_and(|here| !here.stands_aside()) {
+        let groups = &self.routing.groups;
+        let _reading = groups.system().reading();
+        // A view outlives a replica that has left this node. The system group is on the same disk.
+        let replica = || groups.find(group).unwrap_or_else(|| groups.system().clone());
+        let serves = |here: Arc<Group>| here.takes_part() && !here.stands_aside();
+        while serves(replica()) {
             tokio::time::sleep(SLOW_CHECK_INTERVAL).await;
         }
     }
