@@ -168,7 +168,13 @@ fn store_on(bed: &TestBed) -> ChunkStore {
     let fs = Arc::new(bed.fs.clone());
     let health = Health::new(fs, "/drive".into(), Reserve::default()).expect("is there");
     let rocks = Rocks::in_memory(MemoryDatabase::default(), Poison::default());
-    ChunkStore { store: bed.store.clone(), wake: Arc::default(), disk: Arc::new(health), rocks }
+    ChunkStore {
+        store: bed.store.clone(),
+        wake: Arc::default(),
+        disk: Arc::new(health),
+        rocks,
+        prefetches: Default::default(),
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
