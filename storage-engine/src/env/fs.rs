@@ -259,8 +259,9 @@ impl DiskFile for RealFile {
             return Ok(());
         }
         let error = io::Error::last_os_error();
-        // Some sandboxes lack the call. The next sync then writes the bytes.
-        if error.kind() == io::ErrorKind::Unsupported { Ok(()) } else { Err(error) }
+        // Some sandboxes lack the call, and the next sync then writes the bytes. `Unsupported` would include EOPNOTSUPP, with
+        // which a device can refuse a write.
+        if error.raw_os_error() == Some(libc::ENOSYS) { Ok(()) } else { Err(error) }
     }
 
     fn sync_data(&self) -> io::Result<()> {
