@@ -203,8 +203,8 @@ pub struct ReplicaMap {
     nodes: Vec<NodeId>,
     /// The disks that the operator has set aside for groups, unless they have filled up.
     metadata_disks: Vec<NodeId>,
-    /// The disks that are known not to rotate.
-    ssds: Vec<NodeId>,
+    /// The kinds on record.
+    kinds: BTreeMap<NodeId, DiskKind>,
     failures_to_tolerate: usize,
 }
 
@@ -226,17 +226,24 @@ impl ReplicaMap {
         };
         let groups = groups.into_iter().filter_map(by_group).collect();
         let (volumes, new, old) = Default::default();
-        let (metadata_disks, ssds) = Default::default();
-        Self { partitions, groups, volumes, new, old, nodes, metadata_disks, ssds, failures_to_tolerate: 1 }
+        let (metadata_disks, kinds) = Default::default();
+        Self { partitions, groups, volumes, new, old, nodes, metadata_disks, kinds, failures_to_tolerate: 1 }
     }
 
     pub fn with_disk_kinds(self, kinds: impl Iterator<Item = (NodeId, DiskKind)>) -> Self {
-        let solid = kinds.filter(|(_, kind)| matches!(kind, DiskKind::Ssd | DiskKind::Metadata));
-        Self { ssds: solid.map(|(node, _)| node).collect(), ..self }
+        Self { kinds: kinds.collect(), ..self }
     }
 
     pub fn is_ssd(&self, node: NodeId) -> bool {
-        self.ssds.contains(&node)
+        matches!(self.kinds.get(&node), Some(DiskKind::Ssd | DiskKind::Metadata))
+    }
+
+    /// Returns how many hard disks a read of a whole blob needs. Hard disks are on record only beside an SSD, so until then
+    /// the disks without a record count as this node's like.
+    pub fn seeks_to_read(&self, set: &ReplicaSet, rotates_here: bool) -> usize {
+        let others_rotate = rotates_here && !self.kinds.values().any(|kind| *kind == DiskKind::Ssd);
+        let rotates = |node: NodeId| self.kinds.get(&node).map_or(others_rotate, |kind| *kind == DiskKind::Hdd);
+        set.voters.iter().take(usize::from(set.data_shards.max(1))).filter(|node| rotates(**node)).count()
     }
 
     pub fn with_metadata_disks(self, metadata_disks: Vec<NodeId>) -> Self {
@@ -377,6 +384,19 @@ mod tests {
         assert_eq!((parts(&set, 5), parts(&set, 7)), (vec![blob.shard(0), blob.shard(2)], shard(2)));
         assert!(set.learners().eq([Member { node: NodeId(5), shard: Some(2) }]));
         assert!(set.has_on(NodeId(5), blob.shard(2)) && !set.has_on(NodeId(5), blob.shard(1)));
+    }
+
+    #[test]
+    fn this_disk_stands_for_those_without_a_record_until_an_ssd_has_one() {
+        use DiskKind::{Hdd, Metadata, Ssd};
+        let set = ReplicaSet::from(&VolumeRecord { data_shards: 2, ..record(1, &[1, 2, 3], Holds::New) });
+        let seeks = |kinds: &[(u64, DiskKind)]| {
+            let kinds = kinds.iter().map(|(node, kind)| (NodeId(*node), *kind));
+            let map = ReplicaMap::new(PartitionMap::even(1), [], Vec::new()).with_disk_kinds(kinds);
+            [false, true].map(|rotates_here| map.seeks_to_read(&set, rotates_here))
+        };
+        assert_eq!([seeks(&[]), seeks(&[(4, Metadata)]), seeks(&[(4, Ssd)])], [[0, 2], [0, 2], [0, 0]]);
+        assert_eq!(seeks(&[(1, Hdd), (2, Ssd), (3, Hdd)]), [1, 1], "parity is not read");
     }
 
     #[test]

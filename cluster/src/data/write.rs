@@ -242,11 +242,11 @@ impl BlobWriter {
     /// volume. `first`: size of the first chunk.
     fn begin(&mut self, first: usize) -> Result<&mut Way> {
         if self.way.is_none() {
-            let is_copied = self.options.is_worth_one_seek(first)
-                && (self.destination.chunks.rotates()
-                    || !self.destination.replicas.borrow().metadata_disks().is_empty());
-            let shards_max = if is_copied { 0 } else { self.options.data_shards_max(first) };
-            let (blob, set) = self.destination.place(self.blob.id(), shards_max)?;
+            let shards_max = self.options.data_shards_max(first);
+            let (blob, set) = match self.options.is_worth_one_seek(first) {
+                true => self.destination.place_for_one_seek(self.blob.id(), shards_max)?,
+                false => self.destination.place(self.blob.id(), shards_max)?,
+            };
             let blob = match (self.restored_bytes, set.holder) {
                 (None, _) => blob,
                 (Some(_), Holder::Volume(volume)) => self.blob.id().moved_to(volume),
@@ -395,6 +395,18 @@ impl Destination {
             }
             None => Ok((blob, map.set_of_owner(blob.owner())?)),
         }
+    }
+
+    /// Like `place`, but takes replicas beside metadata disks, and if a read of the shards would need several hard disks.
+    fn place_for_one_seek(&self, blob: BlobId, shards_max: u64) -> Result<(BlobId, Arc<ReplicaSet>)> {
+        let map = self.replicas.borrow().clone();
+        if map.metadata_disks().is_empty() {
+            let (placed, set) = self.place(blob, shards_max)?;
+            if map.seeks_to_read(&set, self.chunks.rotates()) <= 1 {
+                return Ok((placed, set));
+            }
+        }
+        self.place(blob, 0)
     }
 
     /// Returns another volume with the same code, if `set` has a silent disk and that one has none. A disk that hangs is up

@@ -107,8 +107,12 @@ impl TestNodes {
 
     /// Puts this node on record as the only SSD, so that it takes the others for hard disks.
     pub fn set_ssd(&self, id: u64) {
+        self.set_kinds([(NodeId(id), DiskKind::Ssd)].into_iter());
+    }
+
+    pub fn set_kinds(&self, kinds: impl Iterator<Item = (NodeId, DiskKind)>) {
         let map = ReplicaMap::clone(&self.replicas.borrow());
-        self.replicas.send_replace(Arc::new(map.with_disk_kinds([(NodeId(id), DiskKind::Ssd)].into_iter())));
+        self.replicas.send_replace(Arc::new(map.with_disk_kinds(kinds)));
     }
 
     pub fn tolerate(&self, failures: usize) {

@@ -14,8 +14,10 @@ use crate::data::testing::test_nodes::{CHUNK_BYTES, GRACE, OWNER, TestNodes, bod
 use crate::data::write::intakes::Intakes;
 use crate::error::{ErrorKind, Result};
 use crate::id::{BlobId, NodeId, VolumeId};
+use crate::metadata::membership::disk_kind::DiskKind;
 use crate::metadata::object::Content;
 use crate::metadata::object::command::NewContent;
+use crate::metadata::volume::VolumeRecord;
 use crate::peer::{Caller, Handlers, Method, Payload};
 use crate::testing::until;
 
@@ -85,6 +87,30 @@ async fn small_bodies_go_to_a_volume_when_the_disks_of_their_group_are_full() {
     assert_eq!(blob.volume(), Some(VolumeId(3)));
     assert_eq!(holders(&nodes, blob, &body).await, [4, 5]);
     assert_eq!(nodes.node(1).read(&content, 0..1024).await.expect("reads"), body);
+}
+
+#[tokio::test(start_paused = true)]
+async fn bodies_below_256_kib_are_replicated_if_their_shards_would_be_on_hard_disks() {
+    use DiskKind::{Hdd, Ssd, Unknown};
+    let (nodes, copies, shards) = (TestNodes::start(4, 3).await, VolumeId(1), VolumeId(2));
+    nodes.add_volumes(&[&[1, 2]]);
+    nodes.set_volume(&VolumeRecord::settled(shards, vec![NodeId(1), NodeId(2), NodeId(3)], 2));
+    // Node 4 takes the bodies, and holds none.
+    for (kinds, bytes, expected) in [
+        ([Hdd, Hdd, Hdd, Ssd], (256 << 10) - 1, copies),
+        ([Hdd, Hdd, Hdd, Ssd], 256 << 10, shards),
+        ([Ssd, Ssd, Ssd, Hdd], (256 << 10) - 1, shards),
+        ([Unknown, Unknown, Unknown, Ssd], (256 << 10) - 1, shards),
+    ] {
+        nodes.set_kinds((1..).map(NodeId).zip(kinds));
+        let mut writer = nodes.node(4).data.client().blob_writer(OWNER, false);
+        // The defaults of a server.
+        writer.options.shard_bytes_min = 64 << 10;
+        writer.options.chunk_bytes = 4 << 20;
+        writer.push(body(bytes, 1)).await.expect("goes on its way");
+        let content = writer.finish().await.expect("is stored");
+        assert_eq!(blob_of(&content).volume(), Some(expected), "{bytes} bytes on {kinds:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
