@@ -39,12 +39,13 @@ pub fn device_of(directory: &Path) -> Option<Device> {
     Some(Device { disk: number_for(disk), file_system: number_for(mount.number) })
 }
 
-/// Blocks.
+/// A directory that does not exist yet has the kind of the one that it will be created in. Blocks.
 pub fn kind_of(config: &Config, directory: &Path) -> DiskKind {
     if let Some(kind) = config.storage.kind_of(directory) {
         return kind;
     }
-    match config.storage.detect_devices.then(|| rotates(directory)).flatten() {
+    let detect = || rotates(directory.ancestors().find(|path| path.exists())?);
+    match config.storage.detect_devices.then(detect).flatten() {
         Some(true) => DiskKind::Hdd,
         Some(false) => DiskKind::Ssd,
         None => DiskKind::Unknown,

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use onggi_base::private_file;
 use onggi_cluster::id::{ClusterId, DiskId, HostId, NodeId};
+use onggi_cluster::metadata::membership::disk_kind::DiskKind;
 use serde::{Deserialize, Serialize};
 
 use crate::identity::PeerFiles;
@@ -128,6 +129,17 @@ impl Directories {
             self.failed.push((path, why));
         }
         Ok(())
+    }
+
+    /// New disks are added one by one. SSDs count as failure domains while they outnumber the hard disks, and the code
+    /// and the failures to tolerate that follow from that would stay. The directory that begins the host keeps its place.
+    pub fn put_hard_disks_first(&mut self, kind_of: impl Fn(&Path) -> DiskKind) {
+        let Some(added) = self.new.get_mut(usize::from(self.members.is_empty())..) else { return };
+        added.sort_by_cached_key(|path| match kind_of(path) {
+            DiskKind::Hdd => 0,
+            DiskKind::Unknown => 1,
+            DiskKind::Ssd | DiskKind::Metadata => 2,
+        });
     }
 }
 

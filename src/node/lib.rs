@@ -219,6 +219,7 @@ impl Node {
         small_files::before_start(&config.data_dirs(), &damage);
         let mut directories = directories::classify(&config.data_dirs(), replaced)?;
         directories.leave_out_unmounted(&Mounts::read(), replaced)?;
+        directories.put_hard_disks_first(|path| devices::kind_of(&config, path));
         let source = certificate_source(&config, &directories)?;
         let authority = match &source {
             CertificateSource::LocalAuthority { authority, .. } => Some(authority.files.clone()),

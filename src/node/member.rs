@@ -100,7 +100,6 @@ pub async fn add_disk(
     let weight =
         if config.storage.kind_of(data_dir) == Some(DiskKind::Metadata) { 0 } else { config.cluster.weight.get() };
     let describe = |disk: DiskId| {
-        // The directory exists only by now.
         host.note_kind(disk, devices::kind_of(config, data_dir));
         NewNode { weight, ..describe(config, bound, disk) }
     };

@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use anyhow::Result;
 use onggi_cluster::id::{HostId, NodeId};
 use onggi_cluster::membership::NodeIdentity;
+use onggi_cluster::metadata::membership::disk_kind::DiskKind;
 use onggi_cluster::peer::authority::{Authority, PeerCredentials, PeerKey};
 use tempfile::TempDir;
 
-use crate::directories::{HostFile, KnownDisk, classify};
+use crate::directories::{Directories, HostFile, KnownDisk, classify};
 use crate::identity::{NewIdentity, PeerFiles};
 
 const NOW_MS: u64 = 1_790_000_000_000;
@@ -170,4 +171,17 @@ fn after_paths_have_shifted_the_disk_that_is_missing_is_named() {
     let found = classify(&fixture.paths(&["a", "b", "c"]), &fixture.paths(&["c"])).unwrap();
     assert_eq!(found.declared_lost.into_iter().collect::<Vec<_>>(), [NodeId(2)]);
     assert_eq!(found.disks.iter().map(|disk| disk.node).collect::<Vec<_>>(), [1, 3, 2]);
+}
+
+#[test]
+fn hard_disks_are_added_before_ssds_whatever_the_order_given() {
+    let paths = |names: &[&str]| -> Vec<PathBuf> { names.iter().map(PathBuf::from).collect() };
+    let order = |members: &[&str]| {
+        let new = paths(&["ssd/2", "ssd/1", "hdd/2", "ssd/3", "hdd/1"]);
+        let mut directories = Directories { members: paths(members), new, ..Directories::default() };
+        directories.put_hard_disks_first(|path| if path.starts_with("hdd") { DiskKind::Hdd } else { DiskKind::Ssd });
+        directories.new
+    };
+    assert_eq!(order(&[]), paths(&["ssd/2", "hdd/2", "hdd/1", "ssd/1", "ssd/3"]));
+    assert_eq!(order(&["hdd/0"]), paths(&["hdd/2", "hdd/1", "ssd/2", "ssd/1", "ssd/3"]));
 }
