@@ -30,11 +30,12 @@ impl Tolerance {
     pub fn failures(self, code: Code, nodes: &[NodeView], home: HostId) -> usize {
         let domains = failure_domains(nodes, home);
         let least = if member_hosts(nodes) >= HOSTS_MIN { HOSTS_FOR_TWO_MIN } else { DISKS_FOR_TWO_MIN };
+        let has_enough = domains_without_ssds(nodes, home) >= DOMAINS_FOR_TWO;
         let wants_two = match (self, code) {
             (Self::One, _) => false,
             (Self::Two, _) => true,
-            (Self::Auto, Code::Shards(data)) => domains >= DOMAINS_FOR_TWO.min(usize::from(data) + PARITY_SHARDS_MAX),
-            (Self::Auto, Code::Auto | Code::Copies) => domains_without_ssds(nodes, home) >= DOMAINS_FOR_TWO,
+            (Self::Auto, Code::Shards(data)) => has_enough || domains >= usize::from(data) + PARITY_SHARDS_MAX,
+            (Self::Auto, Code::Auto | Code::Copies) => has_enough,
         };
         if wants_two && domains >= least { 2 } else { 1 }
     }
@@ -104,6 +105,13 @@ mod tests {
         assert_eq!(after(Tolerance::Auto, 1, 6, 2), 2);
         assert_eq!(after(Tolerance::Auto, 1, 2, 4), 2, "most disks are SSDs, so they take volumes");
         assert_eq!(after(Tolerance::Two, 1, 2, 2), 2);
+    }
+
+    #[test]
+    fn ssds_count_for_the_code_of_the_operator_only_if_it_fits() {
+        let mut disks = nodes(6, true);
+        disks[4..].iter_mut().for_each(|disk| disk.role.tier = Tier::Fast);
+        assert_eq!([4, 5].map(|data| Tolerance::Auto.failures(Code::Shards(data), &disks, HostId(1))), [2, 1]);
     }
 
     #[test]

@@ -154,7 +154,9 @@ fn with_unreported_kinds(nodes: &[NodeView], placement: &Placement, host: &ThisH
     let mut kinds = placement.disk_kinds.clone();
     for record in placement.nodes.values() {
         if let Some(kind) = host.kind_of(&record.disk) {
-            kinds.entry(record.node).or_insert(DiskKindRecord { node: record.node, kind, free_bytes_needed: None });
+            let unreported = DiskKindRecord { node: record.node, kind, free_bytes_needed: None };
+            // The record may be from before the operator set the kind.
+            kinds.entry(record.node).or_insert(unreported).kind = kind;
         }
     }
     let roles = roles(&placement.nodes, &kinds);
@@ -197,5 +199,9 @@ mod tests {
             placement.nodes.values().map(|record| NodeView::in_placement(&placement, record, true)).collect();
         let failures = |nodes: &[NodeView]| Tolerance::Auto.failures(Code::Auto, nodes, HostId(1));
         assert_eq!([failures(&on_record), failures(&with_unreported_kinds(&on_record, &placement, &host))], [2, 1]);
+
+        let outdated = |node| (node, DiskKindRecord { node, kind: DiskKind::Ssd, free_bytes_needed: None });
+        placement.disk_kinds = (1..=4).map(NodeId).map(outdated).collect();
+        assert_eq!(failures(&with_unreported_kinds(&on_record, &placement, &host)), 1);
     }
 }
