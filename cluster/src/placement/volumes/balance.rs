@@ -29,6 +29,9 @@ const UNITS: i128 = 1_000_000_000_000_000;
 /// A smaller difference is not worth the seeks of a move, if the data is spread over as many volumes on both disks.
 const TRIVIAL_UNITS: i128 = UNITS / 100;
 
+/// A gap of more than this part is never trivial: a few writes give an added disk as many volumes with data as any other.
+const WIDE_GAP_PART: i128 = 3;
+
 /// A hard disk takes volumes from SSDs until it is so full, and gives them some once it is that full (`fast_disks`).
 const TAKES_FROM_SSD_UNITS: i128 = UNITS / 2;
 const GIVES_TO_SSD_UNITS: i128 = UNITS / 4 * 3;
@@ -81,7 +84,8 @@ impl Fill {
         let scaled = |volumes: u64, usable_bytes: u64| i128::from(volumes) * i128::from(usable_bytes);
         let has_fewer_volumes =
             is_less(scaled(self.volumes, other.usable_bytes), scaled(other.volumes, self.usable_bytes));
-        is_less(self.part(), other.part()) && (has_fewer_volumes || other.part() - self.part() > TRIVIAL_UNITS)
+        let is_far_behind = other.part() - self.part() > TRIVIAL_UNITS.min(other.part() / WIDE_GAP_PART);
+        is_less(self.part(), other.part()) && (has_fewer_volumes || is_far_behind)
     }
 
     /// Whether it is worth it to move so much to `other`, and this disk is still at least as full as that one afterwards.

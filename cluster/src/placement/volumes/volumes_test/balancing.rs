@@ -28,10 +28,24 @@ fn a_difference_that_is_trivial_for_the_disks_moves_nothing() {
         let mut machines = Machines { code: Code::Copies, ..Machines::new(&[4]) };
         machines.settle();
         let is_large = |number: u64| machines.volumes[number as usize - 1].holders.contains(&NodeId(1));
-        let size = |number| if is_large(number) { 2_000_000 } else { 1_000_000 };
+        let size = |number| if is_large(number) { 1_500_000 } else { 1_000_000 };
         let bytes = Bytes::new(&machines, size, vec![usable_bytes; 4]);
         assert_eq!(bytes.balance(&mut machines) > 0, is_moved, "{usable_bytes}");
     }
+}
+
+#[test]
+fn added_disks_take_from_a_small_store_although_their_new_volumes_have_data() {
+    let mut machines = Machines { code: Code::Copies, ..Machines::new(&[4]) };
+    machines.settle();
+    let old = machines.volumes.len() as u64;
+    (0..4).for_each(|_| machines.add_disk(1));
+    machines.settle();
+    let size = |number| if number <= old { 9_000_000 } else { 90_000 };
+    let bytes = Bytes::new(&machines, size, vec![1_000_000_000_000; 8]);
+    bytes.balance(&mut machines);
+    let stored = bytes.stored(&machines);
+    assert!(stored.iter().min().unwrap() * 3 >= stored.iter().max().unwrap() * 2, "{stored:?}");
 }
 
 #[test]
