@@ -85,17 +85,15 @@ fn serve_file(home: &Path, is_fast: bool, state: Arc<Mutex<State>>, undo: &mut U
     let mounted = path.clone();
     undo.push(move || output(Command::new("umount").arg("--lazy").arg(mounted)).map(drop));
     let begun = Instant::now();
-    let delay = move |access: Access| {
+    let admit = move |access: Access, answered: Instant| {
         while lock(&state).hangs {
             sleep(POLL);
         }
-        if !is_fast {
-            let time = lock(&state).disk.serve(access, begun.elapsed());
-            sleep(time);
-        }
+        let now = Instant::now();
+        if is_fast { now } else { now + lock(&state).disk.serve(access, now - answered, now - begun) }
     };
     thread::Builder::new().name("fuse".into()).spawn(move || {
-        if let Err(error) = fuse::serve(&kernel, &image, delay) {
+        if let Err(error) = fuse::serve(&kernel, &image, admit) {
             eprintln!("a model disk failed: {error}");
         }
     })?;

@@ -5,6 +5,8 @@
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::FileExt;
+use std::thread::sleep;
+use std::time::Instant;
 
 use super::timing::Access;
 
@@ -34,10 +36,11 @@ const FEATURES: u32 = (1 << 5) | (1 << 15) | (1 << 22);
 const FOPEN_DIRECT_IO: u32 = 1;
 pub const FILE_MODE: u32 = 0o100_600;
 
-/// Serves `image` on `/dev/fuse`, in the kernel's order, until it is unmounted. `delay` holds back each access.
-pub fn serve(mut kernel: &File, image: &File, mut delay: impl FnMut(Access)) -> io::Result<()> {
+/// Serves `image` on `/dev/fuse`, in the kernel's order, until it is unmounted. `admit` gets each access, and the time
+/// when the last one was answered. It returns when to answer, so that copying the bytes is part of the wait.
+pub fn serve(mut kernel: &File, image: &File, mut admit: impl FnMut(Access, Instant) -> Instant) -> io::Result<()> {
     let mut request = vec![0; WRITE_DATA_AT + TRANSFER_BYTES_MAX as usize];
-    let mut reply = Vec::new();
+    let (mut reply, mut answered) = (Vec::new(), Instant::now());
     loop {
         let length = match kernel.read(&mut request) {
             Ok(length) => length,
@@ -45,8 +48,16 @@ pub fn serve(mut kernel: &File, image: &File, mut delay: impl FnMut(Access)) -> 
             Err(error) if is_interruption(&error) => continue,
             Err(error) => return Err(error),
         };
-        if answer(&request[..length], image, &mut delay, &mut reply)? {
-            kernel.write_all(&reply).or_else(|error| if is_interruption(&error) { Ok(()) } else { Err(error) })?;
+        let mut due: Option<Instant> = None;
+        if !answer(&request[..length], image, &mut |access| due = Some(admit(access, answered)), &mut reply)? {
+            continue;
+        }
+        if let Some(due) = due {
+            sleep(due.saturating_duration_since(Instant::now()));
+        }
+        kernel.write_all(&reply).or_else(|error| if is_interruption(&error) { Ok(()) } else { Err(error) })?;
+        if due.is_some() {
+            answered = Instant::now();
         }
     }
 }
@@ -57,13 +68,13 @@ fn is_interruption(error: &io::Error) -> bool {
 }
 
 /// Puts the reply to a request in `reply`. Returns `false` if the request gets none.
-fn answer(request: &[u8], image: &File, delay: &mut dyn FnMut(Access), reply: &mut Vec<u8>) -> io::Result<bool> {
+fn answer(request: &[u8], image: &File, admit: &mut dyn FnMut(Access), reply: &mut Vec<u8>) -> io::Result<bool> {
     let (opcode, id) = (u32::from_ne_bytes(field(request, 4)?), field::<8>(request, 8)?);
     if matches!(opcode, FORGET | BATCH_FORGET | INTERRUPT) {
         return Ok(false);
     }
     reply.resize(REPLY_HEADER_BYTES, 0);
-    let errno = match perform(opcode, request, image, delay, reply) {
+    let errno = match perform(opcode, request, image, admit, reply) {
         Ok(()) => 0,
         Err(error) => {
             reply.truncate(REPLY_HEADER_BYTES);
@@ -82,7 +93,7 @@ fn perform(
     opcode: u32,
     request: &[u8],
     image: &File,
-    delay: &mut dyn FnMut(Access),
+    admit: &mut dyn FnMut(Access),
     reply: &mut Vec<u8>,
 ) -> io::Result<()> {
     match opcode {
@@ -100,7 +111,7 @@ fn perform(
         OPEN => reply.extend([0, 0, FOPEN_DIRECT_IO, 0].map(u32::to_ne_bytes).as_flattened()),
         READ => {
             let (offset, bytes) = range(request)?;
-            delay(Access::Read { offset, bytes: bytes.into() });
+            admit(Access::Read { offset, bytes: bytes.into() });
             // Without optimisation, `resize` is slower than the disk.
             *reply = vec![0; REPLY_HEADER_BYTES + bytes as usize];
             let read = image.read_at(&mut reply[REPLY_HEADER_BYTES..], offset)?;
@@ -108,11 +119,11 @@ fn perform(
         }
         WRITE => {
             let (offset, bytes) = range(request)?;
-            delay(Access::Write { offset, bytes: bytes.into() });
+            admit(Access::Write { offset, bytes: bytes.into() });
             image.write_all_at(request.get(WRITE_DATA_AT..).ok_or(ErrorKind::InvalidData)?, offset)?;
             reply.extend([bytes, 0].map(u32::to_ne_bytes).as_flattened());
         }
-        FSYNC => delay(Access::Flush),
+        FSYNC => admit(Access::Flush),
         RELEASE => {}
         _ => return Err(io::Error::from_raw_os_error(ENOSYS)),
     }

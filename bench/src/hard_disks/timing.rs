@@ -8,9 +8,11 @@ const SEEK: Duration = Duration::from_millis(8);
 const BYTES_PER_SECOND: u64 = 180_000_000;
 /// The head lets a gap of up to this size pass by, which is faster than a seek.
 const GAP_BYTES_MAX: u64 = 512 << 10;
-/// A request that arrives so soon after the previous one was due follows it without a pause. Otherwise every late end
+/// The kernel may take so long to hand over a request that was waiting. After a longer pause, the disk was idle.
+const HAND_OVER_MAX: Duration = Duration::from_millis(1);
+/// Later requests make up for answers that were late by up to this time. Otherwise every slow copy and every late end
 /// of a sleep would slow the disk down.
-const LATENESS_MAX: Duration = Duration::from_millis(1);
+const LATENESS_MAX: Duration = SEEK;
 /// Sleeps cannot be much shorter, so shorter times are carried over to the next request.
 const SLEEP_MIN: Duration = Duration::from_micros(500);
 
@@ -37,10 +39,12 @@ pub struct HardDisk {
 }
 
 impl HardDisk {
-    /// Counts a request that arrives at `now`, and returns how long to sleep before answering it.
-    pub fn serve(&mut self, access: Access, now: Duration) -> Duration {
-        let start = if now > self.busy_until + LATENESS_MAX { now } else { self.busy_until };
-        self.busy_until = start + self.service_time(access);
+    /// Counts a request that arrives at `now`, `pause` after the last answer. Returns how long after `now` to answer it.
+    pub fn serve(&mut self, access: Access, pause: Duration, now: Duration) -> Duration {
+        let time = self.service_time(access);
+        // Short pauses must not add up to a free seek.
+        let idle = if pause > HAND_OVER_MAX { pause } else { pause.saturating_sub(time) };
+        self.busy_until = (self.busy_until + idle).max(now.saturating_sub(LATENESS_MAX)) + time;
         Some(self.busy_until.saturating_sub(now)).filter(|sleep| *sleep >= SLEEP_MIN).unwrap_or_default()
     }
 
@@ -110,18 +114,37 @@ mod tests {
         assert_eq!(disk.counts, Counts { seeks: 0, flushes: 1 });
     }
 
+    /// Takes and returns microseconds.
+    fn serve(disk: &mut HardDisk, access: Access, pause: u64, now: u64) -> u128 {
+        disk.serve(access, Duration::from_micros(pause), Duration::from_micros(now)).as_micros()
+    }
+
     #[test]
     fn a_late_sleep_is_made_up_for_but_idle_time_is_not() {
         let mut disk = HardDisk::default();
-        let sleeps =
-            [(0, 0), (1, 1200), (2, 50_000)].map(|(at, now)| disk.serve(read(at * BYTES), Duration::from_micros(now)));
-        assert_eq!(sleeps.map(|sleep| sleep.as_micros()), [1000, 800, 1000]);
+        let requests = [(0, 0, 0), (1, 100, 1200), (2, 48_000, 50_000)];
+        assert_eq!(requests.map(|(at, pause, now)| serve(&mut disk, read(at * BYTES), pause, now)), [1000, 800, 1000]);
+    }
+
+    #[test]
+    fn a_slow_copy_is_made_up_for_by_at_most_one_seek() {
+        let mut disk = HardDisk::default();
+        assert_eq!([0, 4000, 200_000].map(|now| serve(&mut disk, read(0), 0, now)), [1000, 6000, 1000]);
+    }
+
+    #[test]
+    fn short_pauses_do_not_shorten_a_later_seek() {
+        let (mut disk, bytes) = (HardDisk::default(), BYTES / 10);
+        for at in 0..20 {
+            assert_eq!(serve(&mut disk, Access::Read { offset: at * bytes, bytes }, 900, 900 * (at + 1)), 0);
+        }
+        assert_eq!(serve(&mut disk, read(0), 0, 18_000), 9000);
     }
 
     #[test]
     fn short_times_add_up_to_a_sleep() {
         let (mut disk, bytes) = (HardDisk::default(), BYTES / 5);
-        let sleeps = [0, 1, 2].map(|at| disk.serve(Access::Read { offset: at * bytes, bytes }, Duration::ZERO));
-        assert_eq!(sleeps.map(|sleep| sleep.as_micros()), [0, 0, 600]);
+        let sleeps = [0, 1, 2].map(|at| serve(&mut disk, Access::Read { offset: at * bytes, bytes }, 0, 0));
+        assert_eq!(sleeps, [0, 0, 600]);
     }
 }
