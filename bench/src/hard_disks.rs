@@ -202,6 +202,7 @@ async fn run_trial(
     results: &mut Results,
 ) -> anyhow::Result<()> {
     let server = Server::start(setup).await?;
+    server.settle().await?;
     let mut machine = Machine { server, disks, time: Duration::from_secs(options.seconds.into()), results };
     // Creates the bucket.
     StoredObjects::put(&machine.server.endpoint, ONE_CLIENT.puts(LEAD)).await?;
@@ -234,7 +235,7 @@ impl Machine<'_> {
             ensure!(puts.failures == 0, "PUTs of {} failed", load.size);
             stored.push((load, objects));
         }
-        self.server.restart().await?;
+        self.restart().await?;
         for (load, objects) in stored.iter().filter(|(load, _)| *load != ONE_CLIENT) {
             self.disks.settle().await?;
             self.disks.evict()?;
@@ -259,7 +260,7 @@ impl Machine<'_> {
     async fn gets_during_hang(&mut self, disk: u8) -> anyhow::Result<()> {
         let (objects, puts) = StoredObjects::put(&self.server.endpoint, DURING_HANG.puts(self.time)).await?;
         ensure!(puts.failures == 0, "PUTs failed before the hang: {:?}", puts.failure_messages);
-        self.server.restart().await?;
+        self.restart().await?;
         self.disks.settle().await?;
         self.disks.evict()?;
         let before = self.disks.counts()?;
@@ -268,6 +269,11 @@ impl Machine<'_> {
             error = hang(&mut self.disks, disk, Duration::ZERO, self.time) => return Err(error),
         };
         self.record(&format!("disk {disk} hangs: {}", DURING_HANG.name("first GET")), &gets, before)
+    }
+
+    async fn restart(&mut self) -> anyhow::Result<()> {
+        self.server.restart().await?;
+        self.server.settle().await
     }
 
     fn record(&mut self, load: &str, run: &Report, before: Counts) -> anyhow::Result<()> {

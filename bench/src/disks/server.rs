@@ -12,7 +12,7 @@ use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use http::Method;
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
@@ -26,6 +26,8 @@ const START_MAX: Duration = Duration::from_secs(240);
 const POLL: Duration = Duration::from_secs(1);
 /// Releases without volumes report no copies. Others do so at the latest after this number of polls.
 const POLLS_WITHOUT_REPORT: u32 = 15;
+/// Longer than two intervals of 5 s in which nodes hand over groups.
+const HAND_OVERS_APART_MAX: Duration = Duration::from_secs(12);
 const LOG_LINES: usize = 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -165,6 +167,24 @@ impl Server {
     pub async fn restart(&mut self) -> anyhow::Result<()> {
         self.stop_and_spawn().await?;
         self.wait_until_ready().await
+    }
+
+    /// Waits until nothing is left to move, and groups and leaders stay where they are. All disks must work.
+    pub async fn settle(&self) -> anyhow::Result<()> {
+        let Some(monitor) = &self.monitor else { return Ok(()) };
+        let (begun, mut known, mut since) = (Instant::now(), Value::Null, Instant::now());
+        while since.elapsed() < HAND_OVERS_APART_MAX {
+            ensure!(begun.elapsed() < START_MAX, "groups or leaders still move after {START_MAX:?}: {known}");
+            sleep(POLL).await;
+            let cluster = monitor.admin(&["cluster", "status"]).await?;
+            let is_moving =
+                ["groups_left", "volumes_left"].iter().any(|left| cluster["moves"][*left].as_u64() > Some(0));
+            let places = places_of_groups(&monitor.status().await?);
+            if is_moving || places != known {
+                (known, since) = (places, Instant::now());
+            }
+        }
+        Ok(())
     }
 
     /// Restarts Onggi with one more disk. Returns as soon as it answers.
@@ -341,20 +361,36 @@ impl Monitor {
     }
 
     async fn status(&self) -> anyhow::Result<Value> {
+        self.admin(&["status"]).await
+    }
+
+    async fn admin(&self, words: &[&str]) -> anyhow::Result<Value> {
         let mut command = Command::new(&self.binary);
         // The first disk is never the lost one.
         let data_dir = self.data_dirs.first().context("the server has no disk")?;
         command.args(["admin", "--endpoint", &format!("https://{}", self.web), "--data-dir"]).arg(data_dir);
-        command.args(["status", "--json"]).stdin(Stdio::null());
+        command.args(words).arg("--json").stdin(Stdio::null());
         command.env("ONGGI_ROOT_ACCESS_KEY", ACCESS_KEY).env("ONGGI_ROOT_SECRET_KEY", SECRET_KEY);
         let output = spawn_blocking(move || command.output()).await??;
-        ensure!(output.status.success(), "onggi admin status: {}", String::from_utf8_lossy(&output.stderr));
+        ensure!(
+            output.status.success(),
+            "onggi admin {}: {}",
+            words.join(" "),
+            String::from_utf8_lossy(&output.stderr)
+        );
         Ok(serde_json::from_slice(&output.stdout)?)
     }
 }
 
 fn working_disks(status: &Value) -> Vec<&Value> {
     status["drives"].as_array().into_iter().flatten().filter(|disk| disk["failure"].is_null()).collect()
+}
+
+/// Returns the node that takes the requests, and how many groups each disk has and leads.
+fn places_of_groups(status: &Value) -> Value {
+    let of_disk = |disk: &Value| json!([disk["groups"], disk["groups_led"]]);
+    let disks: Vec<Value> = working_disks(status).into_iter().map(of_disk).collect();
+    json!({"node": status["node"], "disks": disks})
 }
 
 /// Whether SSDs lead all groups, and have up to three replicas of each. `true` unless there are disks of both kinds.

@@ -16,7 +16,7 @@ impl Machine<'_> {
     pub(super) async fn small_requests(&mut self) -> anyhow::Result<()> {
         self.settled_puts(ONE_CLIENT).await?;
         let (small, medium) = (self.settled_puts(MANY_CLIENTS).await?, self.settled_puts(MEDIUM).await?);
-        self.server.restart().await?;
+        self.restart().await?;
         let endpoint = self.server.endpoint.clone();
         for (name, kind) in [("HEAD", Kind::Head), ("LIST", Kind::List)] {
             self.disks.settle().await?;
