@@ -4,7 +4,8 @@
 
 use std::fmt;
 
-/// A user's position in the key space: `mix64(user id)`, compared and stored as big endian.
+/// A position in the key space, compared and stored as big endian: `mix64(user id)` for a user, and the keys after it for
+/// the user's spread buckets (docs/internals/partitions.md).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OwnerKey(pub u64);
 
@@ -12,6 +13,14 @@ impl OwnerKey {
     /// Spreads user numbers evenly over the key space. A bijection, so two users never share a key.
     pub fn of_user(user: u64) -> Self {
         Self(mix64(user))
+    }
+
+    /// The inverse of `of_user`.
+    pub fn user_number(self) -> u64 {
+        let mut z = self.0;
+        z = (z ^ (z >> 31) ^ (z >> 62)).wrapping_mul(0x3196_42B2_D24D_8EC3);
+        z = (z ^ (z >> 27) ^ (z >> 54)).wrapping_mul(0x96DE_1B17_3F11_9089);
+        (z ^ (z >> 30) ^ (z >> 60)).wrapping_sub(0x9E37_79B9_7F4A_7C15)
     }
 
     pub fn to_bytes(self) -> [u8; 8] {

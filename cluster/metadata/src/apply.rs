@@ -10,7 +10,8 @@ use crate::bucket::{self, Versioning};
 use crate::command::{Change, Command};
 use crate::error::{Error, Result};
 use crate::id::{BlobId, GroupId, OwnerKey};
-use crate::key::SystemSpace;
+use crate::key::{BucketSpace, SystemSpace};
+use crate::membership::RangeRecord;
 use crate::membership::groups::VoterSets;
 use crate::notification::{self, EventKind};
 use crate::object::VersionOptions;
@@ -23,7 +24,7 @@ use crate::tree::apply::{Begin, member};
 use crate::upload::apply::{At, NewUpload};
 use crate::view::MetadataView;
 use crate::{
-    account, acl, backup, lifecycle, membership, named_key, object, region, replication, tree, upload, volume,
+    account, acl, backup, lifecycle, membership, named_key, object, region, replication, tree, upload, usage, volume,
 };
 
 mod applier;
@@ -80,9 +81,10 @@ pub(super) fn apply(
     view: &dyn MetadataView,
     decisions: &DecisionsRecord,
     voters: &VoterSets,
+    range: Option<RangeRecord>,
     command: &Command,
 ) -> Result<Decided> {
-    let mut draft = Draft::new(view, decisions, voters, command);
+    let mut draft = Draft::new(view, decisions, voters, range, command);
     let decision = match &command.change {
         Change::System(change) => system_change(&mut draft, change),
         Change::Owner { owner, change } | Change::DatedOwner { owner, change, .. } => {
@@ -148,7 +150,10 @@ fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decisio
         SystemChange::ChangePerson(change) => account::person::change(draft, change),
         SystemChange::Restore(change) => backup::change_cluster(draft, change),
         SystemChange::ReserveBucketName { name, owner, location, object_lock } => {
-            bucket::name::reserve(draft, name, *owner, location, *object_lock)
+            bucket::name::reserve(draft, name, *owner, location, *object_lock, false)
+        }
+        SystemChange::ReserveSpreadName { name, owner, location, object_lock } => {
+            bucket::name::reserve(draft, name, *owner, location, *object_lock, true)
         }
         SystemChange::ConfirmBucketName { name, reservation } => bucket::name::confirm(draft, name, *reservation),
         SystemChange::ReleaseBucketName { name, reservation } => bucket::name::release(draft, name, *reservation),
@@ -252,6 +257,13 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
         }
         OwnerChange::CreateLockedBucket { name, location } => {
             bucket::apply::create_locked(draft, owner, name, location)
+        }
+        OwnerChange::CreateSpreadBucket { bucket, name, location, object_lock } => {
+            bucket::apply::create_spread(draft, BucketSpace::new(owner, *bucket), name, location, *object_lock)
+        }
+        OwnerChange::ForgetUsage => {
+            usage::forget(draft, owner)?;
+            Ok(Outcome::Done)
         }
         OwnerChange::DeleteBucket { bucket } => bucket::apply::delete(draft, owner, *bucket),
         OwnerChange::DropBucket { bucket } => bucket::removal::drop_bucket(draft, owner, *bucket),

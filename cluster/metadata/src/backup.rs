@@ -22,6 +22,7 @@ use crate::master_keys::MasterKeysRecord;
 use crate::object::command::NewContent;
 use crate::object::{Content, references};
 use crate::outcome::{Outcome, Refusal};
+use crate::spread::SpreadKeysRecord;
 use crate::view::{KeyRange, MetadataView, record};
 
 /// A record as it is stored.
@@ -105,6 +106,7 @@ pub fn kept(key: &SystemKey) -> Kept {
         | SystemKey::MirroredUser { .. }
         | SystemKey::UserHome(_)
         | SystemKey::Person(_)
+        | SystemKey::SpreadKeys(_)
         | SystemKey::UserRate(_)
         | SystemKey::BucketRate { .. }
         | SystemKey::Subject { .. } => Kept::Always,
@@ -149,6 +151,14 @@ pub fn kept_of_system(key: &[u8]) -> Kept {
     match key::parse(key) {
         Ok(Key::System(key)) => kept(&key),
         _ => Kept::Never,
+    }
+}
+
+/// Whether a backup has the record. A total is left out, because it is about the groups of this cluster.
+pub fn is_backed_up(key: &[u8]) -> bool {
+    match OwnerSpace::owner_of(key) {
+        Some(owner) => key != OwnerSpace(owner).total(),
+        None => matches!(kept_of_system(key), Kept::Always | Kept::WithMasterKey),
     }
 }
 
@@ -209,9 +219,12 @@ fn id_here(view: &dyn MetadataView, blob: BlobId) -> Result<Option<BlobId>> {
     Ok(restored_blob(view, blob)?.or_else(|| blob.volume().map(|_| blob.lasting())))
 }
 
-/// Returns the records that the system group must have about the buckets of a user.
-pub fn derived_rows(view: &dyn MetadataView, user: UserId, level: Level) -> Result<Vec<StoredRow>> {
-    let (owner, mut rows) = (user.owner_key(), Vec::new());
+/// Returns the records that the system group must have about the buckets under one key of a user.
+pub fn derived_rows(view: &dyn MetadataView, user: UserId, owner: OwnerKey, level: Level) -> Result<Vec<StoredRow>> {
+    let spread = Some(BucketId::spread(owner.0 - user.owner_key().0)).filter(|bucket| bucket.is_spread());
+    // A node that has just started may not know the level yet, and an older form of the name would lose the key.
+    let level = if spread.is_some() { level.max(Level(3)) } else { level };
+    let mut rows = Vec::new();
     let mut add = |key: Vec<u8>, value: Bytes| rows.push(StoredRow { key: key.into(), value });
     let mut is_notified = false;
     for bucket in bucket::query::buckets(view, owner, "", None, usize::MAX)? {
@@ -222,6 +235,7 @@ pub fn derived_rows(view: &dyn MetadataView, user: UserId, level: Level) -> Resu
             reserved_ms: bucket.created_ms,
             location: bucket.location,
             object_lock: bucket.object_lock.is_some(),
+            spread,
         };
         add(SystemSpace.bucket_name(&bucket.name), format::Record::to_bytes_at(&name, level));
         add(SystemSpace.user_bucket(user, &bucket.name), Bytes::new());
@@ -239,7 +253,7 @@ pub fn derived_rows(view: &dyn MetadataView, user: UserId, level: Level) -> Resu
         add(SystemSpace.notified_user(user), Bytes::new());
     }
     let last_bucket = record::<OwnerRecord>(view, &OwnerSpace(owner).owner())?.unwrap_or_default().last_bucket;
-    for bucket in (1..=last_bucket).map(BucketId) {
+    for bucket in spread.map_or(1..=last_bucket, |bucket| bucket.0..=bucket.0).map(BucketId) {
         if view.get(&BucketSpace::new(owner, bucket).dropped())?.is_some() {
             add(SystemSpace.dropped_bucket(user, bucket), Bytes::new());
         }
@@ -335,9 +349,21 @@ fn put_system_row(draft: &mut Draft<'_>, row: &StoredRow) -> Decision<()> {
             draft.delete_if_present(SystemSpace.iam_index(*account))?;
         }
         SystemKey::BucketName { .. } => {
-            let owner = read::<BucketNameRecord>(row)?.owner;
-            if draft.get::<BucketNameRecord>(&row.key)?.is_some_and(|standing| standing.owner != owner) {
-                return Err(Refusal::BucketNameTaken.into());
+            let restored = read::<BucketNameRecord>(row)?;
+            match draft.get::<BucketNameRecord>(&row.key)? {
+                Some(standing) if standing.owner != restored.owner => return Err(Refusal::BucketNameTaken.into()),
+                // The bucket was deleted, and created again in another group, while the backup was made.
+                Some(standing) if standing.spread != restored.spread && standing.reserved_ms > restored.reserved_ms => {
+                    return Ok(());
+                }
+                _ => {}
+            }
+        }
+        // Root may have had more buckets in this cluster.
+        SystemKey::SpreadKeys(_) => {
+            let standing: SpreadKeysRecord = draft.get(&row.key)?.unwrap_or_default();
+            if standing.count > read::<SpreadKeysRecord>(row)?.count {
+                return Ok(());
             }
         }
         _ => {}

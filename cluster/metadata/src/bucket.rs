@@ -6,6 +6,7 @@ pub(crate) mod draft;
 pub(crate) mod lock_check;
 pub(crate) mod name;
 pub mod query;
+pub mod quota;
 pub(crate) mod removal;
 
 use bytes::Bytes;
@@ -31,6 +32,13 @@ pub struct OwnerRecord {
     /// The last day on which the counters changed (`usage`).
     #[since(level = 2)]
     pub changed_day: Option<u64>,
+}
+
+impl OwnerRecord {
+    /// Returns the key of the user to whom this record under `owner` belongs.
+    pub fn user_key(&self, owner: OwnerKey) -> OwnerKey {
+        BucketId(self.last_bucket).user_key(owner)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Record)]
@@ -366,7 +374,7 @@ pub struct Counters {
 
 /// The owner of a bucket name. It is `pending` until the owner's group has the bucket. The reservation connects both
 /// steps.
-#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[derive(Clone, Debug, PartialEq, Record)]
 #[record("bucket name record", version = 2)]
 pub struct BucketNameRecord {
     pub owner: UserId,
@@ -376,6 +384,16 @@ pub struct BucketNameRecord {
     pub location: String,
     /// Whether the bucket is created with Object Lock.
     pub object_lock: bool,
+    /// The id of the bucket, if it has a key of its own.
+    #[since(level = 3)]
+    pub spread: Option<BucketId>,
+}
+
+impl BucketNameRecord {
+    /// Returns the key under which the bucket lies.
+    pub fn key(&self) -> OwnerKey {
+        self.spread.map_or(self.owner.owner_key(), |bucket| self.owner.key_of(bucket))
+    }
 }
 
 // Changes of buckets that are dropped with all their contents.

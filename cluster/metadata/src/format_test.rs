@@ -148,6 +148,7 @@ fn bucket_name() -> BucketNameRecord {
         reserved_ms: 1_790_000_000_000,
         location: String::new(),
         object_lock: false,
+        spread: None,
     }
 }
 

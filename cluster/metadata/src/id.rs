@@ -16,13 +16,14 @@ pub struct UserId(pub u64);
 impl UserId {
     pub const ROOT: UserId = UserId(1);
 
+    /// Returns the key of the user's drive and sign-ins. For a bucket, use `key_of`.
     pub fn owner_key(self) -> OwnerKey {
         OwnerKey::of_user(self.0)
     }
 }
 
-/// Number of a bucket within its owner's key space. Numbers start at 1 and are never reused. In a key, 0 stands for the
-/// owner as a whole.
+/// Number of a bucket among those of its user, which also tells its key (`spread`). Numbers start at 1 and are never
+/// reused. In a key, 0 stands for the owner as a whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Field, Record)]
 #[record("bucket id")]
 pub struct BucketId(pub u64);

@@ -235,6 +235,8 @@ static TABLE: &[Row] = &[
         BUCKET_NAME_BYTES,
         &[
             "ReserveBucketName.name",
+            "ReserveSpreadName.name",
+            "CreateSpreadBucket.name",
             "ConfirmBucketName.name",
             "ReleaseBucketName.name",
             "CreateBucket.name",
@@ -247,7 +249,13 @@ static TABLE: &[Row] = &[
     row(
         "the location constraint",
         LOCATION_BYTES,
-        &["ReserveBucketName.location", "CreateBucket.location", "CreateLockedBucket.location"],
+        &[
+            "ReserveBucketName.location",
+            "CreateBucket.location",
+            "CreateLockedBucket.location",
+            "ReserveSpreadName.location",
+            "CreateSpreadBucket.location",
+        ],
     ),
     row(
         "the key",

@@ -61,6 +61,11 @@ impl RangeRecord {
         (self.first..=self.last).contains(&owner)
     }
 
+    /// Returns the rest of the range after one of its owners, or `None` if that is the last.
+    pub fn after(&self, owner: OwnerKey) -> Option<Self> {
+        (owner < self.last).then(|| Self { first: OwnerKey(owner.0 + 1), last: self.last })
+    }
+
     pub fn overlaps(&self, other: &Self) -> bool {
         self.first <= other.last && other.first <= self.last
     }

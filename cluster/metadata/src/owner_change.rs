@@ -30,6 +30,12 @@ pub enum OwnerChange {
     /// Like `CreateBucket`, but with Object Lock, and therefore with versioning.
     #[tag(40)]
     CreateLockedBucket { name: String, location: String },
+    /// Needs format level 3. Like the two above, under the key that the system group has assigned to `bucket`.
+    #[tag(120)]
+    CreateSpreadBucket { bucket: BucketId, name: String, location: String, object_lock: bool },
+    /// Needs format level 3. Deletes the usage history under a key that has no bucket.
+    #[tag(121)]
+    ForgetUsage,
     #[tag(2)]
     DeleteBucket { bucket: BucketId },
     #[tag(of = setting)]
@@ -219,6 +225,24 @@ pub enum OwnerChange {
 }
 
 impl OwnerChange {
+    /// Returns the bucket and the quota of its user, if the change is decided against one.
+    pub fn quota_mut(&mut self) -> Option<(BucketId, &mut u64)> {
+        let (bucket, quota_bytes) = match self {
+            Self::PutObject(put) | Self::PutObjectAs { put, .. } | Self::PutObjectWith { put, .. } => {
+                (put.bucket, &mut put.quota_bytes)
+            }
+            Self::CopyObject(copy) | Self::CopyObjectWith { copy, .. } => (copy.bucket, &mut copy.quota_bytes),
+            Self::PutReplica(put) => (put.bucket, &mut put.quota_bytes),
+            Self::PutPart { bucket, quota_bytes, .. }
+            | Self::PutSealedPart { bucket, quota_bytes, .. }
+            | Self::Tree { bucket, quota_bytes, .. }
+            | Self::TreeBelow { bucket, quota_bytes, .. }
+            | Self::TreeShared { bucket, quota_bytes, .. } => (*bucket, quota_bytes),
+            _ => return None,
+        };
+        Some((bucket, quota_bytes.as_mut()?))
+    }
+
     /// Returns `PutSealedPart` for an upload with a sealed key, and `PutPart` for others.
     pub fn put_part(
         sealed_key: Option<SealedKey>,

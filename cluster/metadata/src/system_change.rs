@@ -40,6 +40,9 @@ pub enum SystemChange {
     DeleteAccessKey { access_key: String },
     #[tag(8)]
     ReserveBucketName { name: String, owner: UserId, location: String, object_lock: bool },
+    /// Needs format level 3. Like `ReserveBucketName`, and gives the bucket a key of its own if the user has one left.
+    #[tag(120)]
+    ReserveSpreadName { name: String, owner: UserId, location: String, object_lock: bool },
     /// Step 3 of creating a bucket: the owner's group has it.
     #[tag(9)]
     ConfirmBucketName { name: String, reservation: RequestId },

@@ -36,6 +36,43 @@ pub struct History {
     pub buckets: Vec<(String, Vec<u64>)>,
 }
 
+impl History {
+    /// Adds up the histories of a user's keys, which end with the same day. Each begins before its first change, so its
+    /// first bytes also hold for the days before.
+    pub fn sum(histories: Vec<Self>) -> Self {
+        let first_day = histories.iter().map(|history| history.first_day).min().unwrap_or(0);
+        let days = histories.iter().map(|history| history.bytes.len()).max().unwrap_or(0);
+        let padded = |bytes: Vec<u64>| {
+            [vec![bytes.first().copied().unwrap_or(0); days.saturating_sub(bytes.len())], bytes].concat()
+        };
+        let mut sum = Self { first_day, bytes: vec![0; days], buckets: Vec::new() };
+        for history in histories {
+            sum.bytes.iter_mut().zip(padded(history.bytes)).for_each(|(sum, bytes)| *sum += bytes);
+            sum.buckets.extend(history.buckets.into_iter().map(|(name, bytes)| (name, padded(bytes))));
+        }
+        sum.buckets.sort();
+        sum
+    }
+}
+
+/// Deletes the history and the total under a key, unless it has a bucket.
+pub(crate) fn forget(draft: &mut Draft<'_>, owner: OwnerKey) -> Result<()> {
+    if query::buckets(draft.view(), owner, "", None, 1)?.is_empty() {
+        draft.delete_step(&OwnerSpace(owner).usages())?;
+        draft.delete_if_present(OwnerSpace(owner).total())?;
+    }
+    Ok(())
+}
+
+/// Deletes the history under a key if no day ended with any bytes.
+pub(crate) fn forget_if_empty(draft: &mut Draft<'_>, owner: OwnerKey) -> Result<()> {
+    let past: Vec<UsageRecord> = membership::query::records(draft.view(), &OwnerSpace(owner).usages())?;
+    if past.iter().all(|usage| usage.buckets.is_empty()) {
+        draft.delete_step(&OwnerSpace(owner).usages())?;
+    }
+    Ok(())
+}
+
 /// Call it before the counters of a bucket are written. The caller writes `record`.
 pub(crate) fn before_change(draft: &mut Draft<'_>, owner: OwnerKey, record: &mut OwnerRecord) -> Result<()> {
     let today = draft.time_ms / DAY_MS;

@@ -87,6 +87,10 @@ pub(crate) fn delete_user(draft: &mut Draft<'_>, user: UserId) -> Decision<Outco
     draft.delete(SystemSpace.password(user));
     draft.delete(SystemSpace.user_home(user));
     draft.delete(SystemSpace.user_rate(user));
+    // Events that still wait are found by the user's keys.
+    if !draft.exists(&SystemSpace.notified_user(user))? {
+        draft.delete_if_present(SystemSpace.spread_keys(user))?;
+    }
     draft.delete(SystemSpace.user(user));
     draft.delete(SystemSpace.user_name(&record.name));
     Ok(Outcome::Done)

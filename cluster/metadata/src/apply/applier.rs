@@ -65,7 +65,7 @@ impl Applier {
         decisions.level = decisions.level.max(level);
         let decided = match &command.change {
             Change::Group { group, change } if *group == self.space.0 => self.group_change(view, &decisions, change)?,
-            _ => super::apply(view, &decisions, voters, command)?,
+            _ => super::apply(view, &decisions, voters, self.range, command)?,
         };
         decisions.clock = decided.clock;
         let (place, remembered) = self.ring.remember(view, command, &decided.outcome, &mut decisions)?;

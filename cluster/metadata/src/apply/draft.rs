@@ -8,6 +8,7 @@ use crate::apply::request_ring::DecisionsRecord;
 use crate::command::Command;
 use crate::error::Result;
 use crate::id::{BlobId, RequestId, VersionId};
+use crate::membership::RangeRecord;
 use crate::membership::groups::VoterSets;
 use crate::view::{KeyRange, MetadataView, Overlay, first_keys, record};
 
@@ -30,6 +31,8 @@ pub(crate) struct Draft<'a> {
     pub(crate) request: RequestId,
     /// Voters of the group at the command's place in the log.
     pub(crate) voters: &'a VoterSets,
+    /// The owners of the group. `None`: it was never split.
+    pub(crate) range: Option<RangeRecord>,
 }
 
 impl<'a> Draft<'a> {
@@ -37,6 +40,7 @@ impl<'a> Draft<'a> {
         view: &'a dyn MetadataView,
         decisions: &DecisionsRecord,
         voters: &'a VoterSets,
+        range: Option<RangeRecord>,
         command: &Command,
     ) -> Self {
         Self {
@@ -48,6 +52,7 @@ impl<'a> Draft<'a> {
             earliest_ms: command.time_ms,
             request: command.request,
             voters,
+            range,
         }
     }
 

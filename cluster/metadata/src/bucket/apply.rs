@@ -12,7 +12,7 @@ use crate::object::{self, Pairs};
 use crate::outcome::{Outcome, Refusal};
 use crate::upload::query::ListUploads;
 use crate::view::first_keys;
-use crate::{replication, upload};
+use crate::{replication, upload, usage};
 
 /// Uploads and parts that DeleteBucket aborts by itself. A bucket with more counts as not empty, so that one log entry
 /// has a bounded size.
@@ -57,6 +57,37 @@ pub(crate) fn create_locked(draft: &mut Draft<'_>, owner: OwnerKey, name: &str, 
     Ok(created)
 }
 
+/// Idempotent, as `create` is. Refused if the key has another bucket, or the rows of a dropped one.
+pub(crate) fn create_spread(
+    draft: &mut Draft<'_>,
+    space: BucketSpace,
+    name: &str,
+    location: &str,
+    object_lock: bool,
+) -> Decision<Outcome> {
+    let (owner, place) = (space.owner, OwnerSpace(space.owner).owner());
+    if query::bucket(draft.view(), owner, name)?.is_none() {
+        if !space.bucket.is_spread() || draft.exists(&place)? || draft.exists(&space.dropped())? {
+            return Err(Refusal::StaleReservation.into());
+        }
+        // The bucket gets the next number.
+        draft.put(place, &OwnerRecord { last_bucket: space.bucket.0 - 1, ..OwnerRecord::default() });
+    }
+    match object_lock {
+        true => create_locked(draft, owner, name, location),
+        false => create(draft, owner, name, location, Versioning::Never),
+    }
+}
+
+/// Frees the key of a spread bucket that was just deleted. What stays is its usage on earlier days, and its waiting events.
+pub(crate) fn leave_key(draft: &mut Draft<'_>, space: BucketSpace) -> Decision<()> {
+    if space.bucket.is_spread() {
+        draft.delete(OwnerSpace(space.owner).owner());
+        usage::forget_if_empty(draft, space.owner)?;
+    }
+    Ok(())
+}
+
 /// Refused while a version or delete marker is left. Uploads in progress are aborted. After `Purged`, the caller
 /// repeats the command to continue.
 pub(crate) fn delete(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId) -> Decision<Outcome> {
@@ -83,6 +114,7 @@ pub(crate) fn delete(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId) -
     draft.delete(space.policy());
     draft.delete(space.bucket());
     draft.delete(OwnerSpace(owner).bucket_name(&name));
+    leave_key(draft, space)?;
     Ok(Outcome::Done)
 }
 

@@ -2,7 +2,7 @@
 //! Owns: exact counters of the bucket and of its owner, and the quotas, settled once when the command is decided.
 
 use crate::apply::{Decision, Draft};
-use crate::bucket::{BucketRecord, Counters, OwnerRecord, Versioning};
+use crate::bucket::{BucketRecord, Counters, OwnerRecord, Versioning, quota};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BucketId, OwnerKey};
 use crate::key::{BucketSpace, OwnerSpace, TreeSpace};
@@ -64,8 +64,8 @@ impl<'d, 'a> BucketDraft<'d, 'a> {
         self.draft.get(&TreeSpace(self.space).tree())?.ok_or_else(missing)
     }
 
-    /// Settles the counters. Refused if the command adds bytes and the bucket then exceeds its quota, or the owner
-    /// `quota_bytes`.
+    /// Settles the counters. Refused if the command adds bytes and the bucket then exceeds its quota, or its user
+    /// `quota_bytes` in this group.
     pub(crate) fn close(self, quota_bytes: Option<u64>) -> Decision<()> {
         let change = self.change;
         let owner_key = OwnerSpace(self.space.owner).owner();
@@ -81,6 +81,7 @@ impl<'d, 'a> BucketDraft<'d, 'a> {
             return Err(Refusal::QuotaExceeded.into());
         }
         if change.bytes != 0 {
+            quota::count(self.draft, self.space, change.bytes, quota_bytes)?;
             usage::before_change(self.draft, self.space.owner, &mut owner)?;
         }
         self.draft.put(self.space.counters(), &counters);

@@ -12,6 +12,7 @@ use crate::key::SystemSpace;
 use crate::limits::BUCKETS_PER_USER;
 use crate::names::DRIVE_SUFFIX;
 use crate::outcome::{Outcome, Refusal};
+use crate::spread;
 
 /// Returns the owner's own pending reservation again, so that an interrupted creation can continue. Refused if Object
 /// Lock differs: the bucket would not have the protection that was asked for.
@@ -21,6 +22,7 @@ pub(crate) fn reserve(
     owner: UserId,
     location: &str,
     object_lock: bool,
+    spreads: bool,
 ) -> Decision<Outcome> {
     backup::check_idle(draft)?;
     if !draft.exists(&SystemSpace.user(owner))? {
@@ -42,6 +44,7 @@ pub(crate) fn reserve(
     if is_limited && account::query::bucket_names_of(draft.view(), owner, BUCKETS_PER_USER)?.len() == BUCKETS_PER_USER {
         return Err(Refusal::TooManyBuckets { max: BUCKETS_PER_USER as u64 }.into());
     }
+    let spread = if spreads && !name.ends_with(DRIVE_SUFFIX) { spread::assign(draft, owner)? } else { None };
     let record = BucketNameRecord {
         owner,
         reservation: draft.request,
@@ -49,6 +52,7 @@ pub(crate) fn reserve(
         reserved_ms: draft.time_ms,
         location: location.to_owned(),
         object_lock,
+        spread,
     };
     draft.put(SystemSpace.bucket_name(name), &record);
     draft.put_mark(SystemSpace.user_bucket(owner, name));

@@ -22,6 +22,12 @@ pub fn bucket_name(view: &dyn MetadataView, name: &str) -> Result<Option<BucketN
     record(view, &SystemSpace.bucket_name(name))
 }
 
+/// The key under which the user has the bucket of this name, if there is such a bucket. Read from the system group.
+pub fn key_of_name(view: &dyn MetadataView, user: UserId, name: &str) -> Result<OwnerKey> {
+    let named = bucket_name(view, name)?.filter(|named| named.owner == user && !named.pending);
+    Ok(named.map_or(user.owner_key(), |named| named.key()))
+}
+
 /// Names after `after`, in order, with their owners, read from the system group.
 pub fn bucket_names(
     view: &dyn MetadataView,
@@ -58,7 +64,7 @@ pub fn bucket_by_id(view: &dyn MetadataView, owner: OwnerKey, bucket: BucketId) 
     record(view, &BucketSpace::new(owner, bucket).bucket())
 }
 
-/// The owner's buckets whose name begins with `prefix`, after `after`, by name.
+/// The buckets under one key whose name begins with `prefix`, after `after`, by name.
 pub fn buckets(
     view: &dyn MetadataView,
     owner: OwnerKey,
@@ -120,7 +126,7 @@ pub fn counters(view: &dyn MetadataView, owner: OwnerKey, bucket: BucketId) -> R
     Ok(record(view, &BucketSpace::new(owner, bucket).counters())?.unwrap_or_default())
 }
 
-/// Counts over all buckets of the owner.
+/// Counts over all buckets under one key.
 pub fn owner_totals(view: &dyn MetadataView, owner: OwnerKey) -> Result<Counters> {
     let owner: Option<OwnerRecord> = record(view, &OwnerSpace(owner).owner())?;
     Ok(owner.unwrap_or_default().totals)

@@ -10,6 +10,7 @@ use std::ops::ControlFlow;
 use onggi_storage_engine::format::Record;
 
 use crate::apply::{Decision, Draft};
+use crate::bucket::apply::leave_key;
 use crate::bucket::draft::{BucketDraft, CountersChange, signed};
 use crate::bucket::{ClearBucket, Counters};
 use crate::error::Result;
@@ -49,6 +50,7 @@ pub(crate) fn drop_bucket(draft: &mut Draft<'_>, owner: OwnerKey, bucket: Bucket
     for key in [name, space.bucket(), space.counters(), space.policy(), space.lifecycle(), space.notifications()] {
         draft.delete(key);
     }
+    leave_key(draft, space)?;
     draft.put_mark(space.dropped());
     Ok(Outcome::Done)
 }

@@ -20,7 +20,7 @@ use crate::tree::{dav, query as tree};
 use crate::upload::query::ListUploads;
 use crate::{
     backup, bucket, lifecycle, master_keys, membership, named_key, notification, object, rate_limit, region,
-    replication, upload, usage, volume,
+    replication, spread, upload, usage, volume,
 };
 
 macro_rules! measure {
@@ -119,7 +119,10 @@ fn of_cluster(bed: &mut Bed) {
         bucket::query::dropped_buckets(view);
         lifecycle::query::lifecycle_marks(view);
         replication::query::replicated_buckets(view);
-        backup::derived_rows(view, UserId::ROOT, Level::NEWEST);
+        backup::derived_rows(view, UserId::ROOT, owner(), Level::NEWEST);
+        spread::buckets(view, UserId::ROOT, "", None);
+        spread::keys_in(view, spread::window(owner()));
+        bucket::quota::bytes_in(view, owner(), spread::window(owner()));
     }
 }
 
@@ -138,6 +141,8 @@ fn of_buckets(bed: &mut Bed) {
     let (_, row) = replication::query::outbox(&bed.disk, main, DESTINATION, None, 1).unwrap().remove(0);
     measure! { bed, view, FLAT:
         bucket::query::bucket_name(view, "u001");
+        bucket::query::key_of_name(view, UserId::ROOT, "u001");
+        spread::keys_of(view, UserId::ROOT);
         bucket::query::bucket_names(view, None, PAGE);
         bucket::query::bucket(view, owner, "main");
         bucket::query::bucket_by_id(view, owner, MAIN);

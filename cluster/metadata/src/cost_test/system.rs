@@ -137,6 +137,12 @@ fn buckets(bed: &mut Bed) {
     let Outcome::BucketReserved { reservation } = reserved else { panic!("{reserved:?}") };
     bed.flat(SystemChange::ConfirmBucketName { name: name(), reservation });
     bed.flat(SystemChange::ReleaseBucketName { name: name(), reservation });
+    bed.linear(SystemChange::ReserveSpreadName { name: name(), owner: user, location: any(), object_lock: false });
+    let spread = BucketId::spread(1);
+    let create = OwnerChange::CreateSpreadBucket { bucket: spread, name: name(), location: any(), object_lock: false };
+    for change in [create, OwnerChange::DeleteBucket { bucket: spread }, OwnerChange::ForgetUsage] {
+        bed.measure(FLAT, Change::Owner { owner: user.key_of(spread), change });
+    }
     bed.flat(SystemChange::MarkReplicated { user, bucket });
     bed.flat(SystemChange::UnmarkReplicated { user, bucket });
     bed.flat(SystemChange::MarkLifecycle { user, bucket, has_changed: false });

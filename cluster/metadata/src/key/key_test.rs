@@ -53,6 +53,7 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         (OwnerSpace(owner).event("t", 300), table(OwnerTableKey::Event { target: text("t"), clock: 300 })),
         (OwnerSpace(owner).event_counts("t"), table(OwnerTableKey::EventCounts { target: text("t") })),
         (OwnerSpace(owner).usage(9), table(OwnerTableKey::Usage { slot: 9 })),
+        (OwnerSpace(owner).total(), table(OwnerTableKey::Total)),
         (bucket().bucket(), of_bucket(BucketKey::Bucket)),
         (bucket().counters(), of_bucket(BucketKey::Counters)),
         (bucket().policy(), of_bucket(BucketKey::Policy)),
@@ -182,6 +183,7 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         (SystemSpace.person(UserId(2)), Key::System(SystemKey::Person(UserId(2)))),
         (SystemSpace.subject("s"), Key::System(SystemKey::Subject { subject: text("s") })),
         (SystemSpace.levels(), Key::System(SystemKey::Levels)),
+        (SystemSpace.spread_keys(UserId(2)), Key::System(SystemKey::SpreadKeys(UserId(2)))),
     ]
 }
 

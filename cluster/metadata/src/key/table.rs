@@ -135,6 +135,8 @@ keys! {
         0x0C event_counts = EventCounts { target: String }, all_event_counts();
         /// `UsageRecord` of one slot of the ring.
         0x0D usage = Usage { slot: u16 }, usages();
+        /// `TotalRecord`, under the first key that a user has in a group.
+        0x0E total = Total;
     }
 
     BucketSpace => BucketKey {
@@ -347,5 +349,7 @@ keys! {
         0x24 subject = Subject { subject: String };
         /// `RestoreRecord`, while a backup is being restored.
         0x25 restore = Restore;
+        /// `SpreadKeysRecord`
+        0x48 spread_keys = SpreadKeys(UserId);
     }
 }

@@ -1,6 +1,6 @@
 //! The owners' key space, divided into contiguous ranges that are each owned by one group.
 //! Owns: the first division into equal parts, and the lookup of an owner's group.
-//! Does not own: which nodes have a group. Only this code may assume that one owner is in one group.
+//! Does not own: which nodes have a group, and which keys a user has (`spread`).
 //! Invariant: the partitions cover all of the key space without gap or overlap, in ascending order.
 
 use onggi_storage_engine::error::{Error, Result};
@@ -62,6 +62,19 @@ impl PartitionMap {
     /// Returns all owners of a group, which are one range. `None`: the group is not in this map.
     pub fn range_of(&self, group: GroupId) -> Option<RangeRecord> {
         self.ranges_of(group).next().map(|(first, last)| RangeRecord { first, last })
+    }
+
+    /// Returns those of `keys` that are in the same group as the first one.
+    pub fn first_part(&self, keys: RangeRecord) -> RangeRecord {
+        let after = self.partitions.partition_point(|partition| partition.start <= keys.first);
+        let end = self.partitions.get(after).map_or(u64::MAX, |next| next.start.0 - 1);
+        RangeRecord { last: keys.last.min(OwnerKey(end)), ..keys }
+    }
+
+    /// Divides `keys` by their groups.
+    pub fn parts(&self, keys: RangeRecord) -> Vec<RangeRecord> {
+        let next = |part: &RangeRecord| keys.after(part.last).map(|rest| self.first_part(rest));
+        std::iter::successors(Some(self.first_part(keys)), next).collect()
     }
 
     /// Returns the next map, in which `child` has the owners from `boundary` up to the end of their partition. `None`:

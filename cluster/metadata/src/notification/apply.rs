@@ -11,7 +11,7 @@ use crate::notification::{EventCounts, EventKind, EventRecord, SetNotifications,
 use crate::object::{VersionKind, VersionRecord};
 use crate::outcome::{Outcome, Refusal};
 
-/// Waiting events of one owner for one target: some tens of megabytes.
+/// Waiting events under one key for one target: some tens of megabytes.
 const WAITING_MAX: u64 = 100_000;
 
 /// Refused for a drive's bucket: the drive's own feed reports its changes.

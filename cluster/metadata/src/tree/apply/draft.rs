@@ -9,10 +9,10 @@ use onggi_storage_engine::format::Level;
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::draft::BucketDraft;
-use crate::bucket::{OwnerRecord, Versioning};
+use crate::bucket::{Versioning, quota};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BucketId, EntryId, OwnerKey};
-use crate::key::{BucketSpace, OwnerSpace, TreeSpace};
+use crate::key::{BucketSpace, TreeSpace};
 use crate::outcome::{EntryChanged, Outcome, Refusal};
 use crate::tree::apply::path_limits::MEASURED_MAX;
 use crate::tree::command::At;
@@ -99,11 +99,9 @@ impl<'d, 'a> TreeDraft<'d, 'a> {
         let quota_bytes = quota_bytes.map(|quota_bytes| quota_bytes.saturating_add(bytes_beyond_quota));
         if let Some(quota_bytes) = quota_bytes
             && record.reserved_bytes > before.reserved_bytes
+            && quota::used(bucket.draft, space.0)?.saturating_add(record.reserved_bytes) > quota_bytes
         {
-            let owner: OwnerRecord = bucket.draft.get(&OwnerSpace(space.0.owner).owner())?.unwrap_or_default();
-            if owner.totals.bytes.saturating_add(record.reserved_bytes) > quota_bytes {
-                return Err(Refusal::QuotaExceeded.into());
-            }
+            return Err(Refusal::QuotaExceeded.into());
         }
         bucket.draft.put(space.tree(), &record);
         bucket.close(quota_bytes.map(|quota_bytes| quota_bytes.saturating_sub(record.reserved_bytes)))

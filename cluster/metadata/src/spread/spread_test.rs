@@ -1,0 +1,211 @@
+use bytes::Bytes;
+use onggi_storage_engine::format::{Level, Record};
+
+use super::{KEYS_MAX, SpreadKeysRecord, buckets, is_user_key, is_within_user, keys_in, keys_of, window};
+use crate::apply::{Applier, Write};
+use crate::bucket::{query, quota};
+use crate::command::{Change, GroupChange, Split};
+use crate::id::{BlobId, BucketId, GroupId, OwnerKey, UserId};
+use crate::key::SystemSpace;
+use crate::membership::RangeRecord;
+use crate::membership::partition_map::PartitionMap;
+use crate::object::command::{CopyObject, NewContent, PutObject, WriteCondition};
+use crate::object::lock::ObjectLock;
+use crate::outcome::{Outcome, Refusal};
+use crate::owner_change::OwnerChange;
+use crate::system_change::SystemChange;
+use crate::test_group::{GROUP, TestGroup, owner, voters};
+use crate::testing::{initialization, put_object};
+use crate::usage::{self, DAY_MS, History};
+
+const ROOT: UserId = UserId::ROOT;
+const PLAIN: BucketId = BucketId(1);
+const OVER: Outcome = Outcome::Refused(Refusal::QuotaExceeded);
+
+fn system() -> TestGroup {
+    let mut group = TestGroup::new();
+    group.level = Level(3);
+    group.commit_system(initialization());
+    group
+}
+
+/// Returns the id that the name gets.
+fn reserve(group: &mut TestGroup, owner: UserId, name: &str) -> Option<BucketId> {
+    let (location, object_lock) = (String::new(), false);
+    group.commit_system(SystemChange::ReserveSpreadName { name: name.to_owned(), owner, location, object_lock });
+    query::bucket_name(&group.records, name).unwrap().unwrap().spread
+}
+
+fn commit_in(group: &mut TestGroup, bucket: BucketId, change: OwnerChange) -> Outcome {
+    let command = group.command(Change::Owner { owner: ROOT.key_of(bucket), change });
+    group.apply(&[command]).remove(0)
+}
+
+/// Root has `PLAIN` and three spread buckets.
+fn with_buckets() -> (TestGroup, [BucketId; 3]) {
+    let (mut group, spread) = (system(), [1, 2, 3].map(BucketId::spread));
+    group.commit(OwnerChange::CreateBucket { name: "plain".to_owned(), location: String::new() });
+    for (bucket, name) in spread.into_iter().zip(["a", "b", "c"]) {
+        let (name, location) = (name.to_owned(), String::new());
+        let create = OwnerChange::CreateSpreadBucket { bucket, name, location, object_lock: false };
+        assert_eq!(commit_in(&mut group, bucket, create.clone()), Outcome::BucketCreated { bucket });
+        assert_eq!(commit_in(&mut group, bucket, create), Outcome::BucketCreated { bucket }, "again");
+    }
+    (group, spread)
+}
+
+/// Replaces the only object of a bucket.
+fn put_change(group: &TestGroup, bucket: BucketId, bytes: usize, quota_bytes: Option<u64>) -> OwnerChange {
+    let content = NewContent::inline(BlobId::new(ROOT.key_of(bucket), group.time_ms, 1), Bytes::from(vec![0; bytes]));
+    OwnerChange::PutObject(PutObject { content, quota_bytes, ..put_object(bucket, "key") })
+}
+
+fn put(group: &mut TestGroup, bucket: BucketId, bytes: usize, quota_bytes: Option<u64>) -> Outcome {
+    let change = put_change(group, bucket, bytes, quota_bytes);
+    commit_in(group, bucket, change)
+}
+
+fn is_written(outcome: &Outcome) -> bool {
+    matches!(outcome, Outcome::ObjectWritten(_))
+}
+
+#[test]
+fn a_key_is_assigned_once_and_never_to_a_drive() {
+    let mut group = system();
+    let first = BucketId::spread(1);
+    assert_eq!(reserve(&mut group, ROOT, "b"), Some(first));
+    assert_eq!(reserve(&mut group, ROOT, "b"), Some(first), "the creation goes on");
+    assert_eq!(reserve(&mut group, ROOT, "root--drive"), None);
+    assert_eq!(buckets(&group.records, ROOT, "", None).unwrap(), [], "it is not confirmed");
+
+    let reservation = query::bucket_name(&group.records, "b").unwrap().unwrap().reservation;
+    group.commit_system(SystemChange::ConfirmBucketName { name: "b".to_owned(), reservation });
+    let listed = |prefix: &str, after: Option<&str>| buckets(&group.records, ROOT, prefix, after).unwrap().len();
+    assert_eq!([listed("b", Some("a")), listed("c", None), listed("", Some("b"))], [1, 0, 0]);
+    let key_for = |user: UserId| query::key_of_name(&group.records, user, "b").unwrap();
+    assert_eq!((key_for(ROOT), key_for(UserId(2))), (OwnerKey(owner().0 + 1), UserId(2).owner_key()));
+
+    group.commit_system(SystemChange::ReleaseBucketName { name: "b".to_owned(), reservation });
+    assert_eq!(reserve(&mut group, ROOT, "b"), Some(BucketId::spread(2)));
+    assert_eq!(keys_of(&group.records, ROOT).unwrap(), RangeRecord { first: owner(), last: OwnerKey(owner().0 + 2) });
+    assert_eq!(first.user(ROOT.key_of(first)), ROOT);
+    assert!(is_within_user(ROOT.key_of(first)) && !is_within_user(owner()));
+}
+
+#[test]
+fn the_keys_of_a_user_end_before_another_user_a_partition_and_the_limit() {
+    // The next key after this user's is that of user 394,333,442,680.
+    let (mut group, close) = (system(), UserId(19_804_568));
+    assert!(is_user_key(OwnerKey(close.owner_key().0 + 1)));
+    group.records.put(SystemSpace.user(close), Bytes::new());
+    assert_eq!(reserve(&mut group, close, "close"), None);
+
+    let map = PartitionMap::even(1).split(GROUP, ROOT.key_of(BucketId::spread(2)), GroupId(2)).unwrap();
+    group.commit_system(SystemChange::SetPartitionMap { map });
+    assert_eq!(["a", "b"].map(|name| reserve(&mut group, ROOT, name)), [Some(BucketId::spread(1)), None]);
+
+    group.records.put(SystemSpace.spread_keys(ROOT), SpreadKeysRecord { count: KEYS_MAX }.to_bytes());
+    assert_eq!(reserve(&mut group, ROOT, "c"), None);
+}
+
+#[test]
+fn the_quota_is_exact_over_all_keys_in_a_group() {
+    let (mut group, [a, b, c]) = with_buckets();
+    let quota = Some(100);
+    assert!(is_written(&put(&mut group, PLAIN, 30, None)) && is_written(&put(&mut group, a, 30, None)));
+    assert_eq!(put(&mut group, b, 41, quota), OVER, "what was written without a quota counts");
+    assert!(is_written(&put(&mut group, b, 40, quota)));
+    assert_eq!([put(&mut group, c, 1, quota), put(&mut group, PLAIN, 31, quota)], [OVER; 2]);
+    assert_eq!(commit_in(&mut group, a, OwnerChange::DropBucket { bucket: a }), Outcome::Done);
+    assert_eq!(put(&mut group, c, 31, quota), OVER);
+    assert!(is_written(&put(&mut group, c, 30, quota)));
+}
+
+#[test]
+fn after_a_split_each_group_counts_its_own_keys() {
+    let (mut group, [a, b, c]) = with_buckets();
+    for (bucket, bytes) in [(a, 10), (b, 20), (c, 40)] {
+        assert!(is_written(&put(&mut group, bucket, bytes, Some(70))));
+    }
+    let (child, boundary) = (GroupId(2), ROOT.key_of(b));
+    let range = RangeRecord { first: OwnerKey(0), last: OwnerKey(u64::MAX) };
+    let change = GroupChange::Split(Split { child, range, boundary });
+    let split = group.command(Change::Group { group: GROUP, change });
+    assert_eq!(group.apply(&[split]), [Outcome::Done]);
+
+    let parts = PartitionMap::even(1).split(GROUP, boundary, child).unwrap().parts(window(owner()));
+    let shares = |group: &TestGroup| -> Vec<u64> {
+        parts.iter().map(|part| quota::bytes_in(&group.records, owner(), *part).unwrap()).collect()
+    };
+    assert_eq!(shares(&group), [10, 60]);
+    assert_eq!(put(&mut group, PLAIN, 6, Some(15)), OVER);
+    assert!(is_written(&put(&mut group, PLAIN, 5, Some(15))));
+
+    let mut applier = Applier::open(&group.records, child).unwrap();
+    for (bytes, fits) in [(26, false), (25, true)] {
+        let change = put_change(&group, b, bytes, Some(65));
+        let command = group.command(Change::Owner { owner: boundary, change });
+        let applied = applier.apply(&group.records, &voters(), Level(3), &command).unwrap();
+        assert_eq!(is_written(&applied.outcome), fits, "{bytes}");
+        for write in applied.writes {
+            if let Write::Put { key, value } = write {
+                group.records.put(key, value);
+            }
+        }
+    }
+    assert_eq!(shares(&group), [15, 65]);
+}
+
+#[test]
+fn a_copy_cannot_reference_the_bytes_of_another_key() {
+    let (mut group, [a, b, _]) = with_buckets();
+    let Outcome::ObjectWritten(written) = put(&mut group, a, 5, None) else { panic!("not written") };
+    let copy_to = |bucket| {
+        OwnerChange::CopyObject(CopyObject {
+            source_bucket: a,
+            source_key: "key".to_owned(),
+            source_version: written.version,
+            bucket,
+            key: "copy".to_owned(),
+            condition: WriteCondition::None,
+            headers: None,
+            tags: None,
+            checksum: None,
+            lock: ObjectLock::NONE,
+            random: 1,
+            quota_bytes: None,
+        })
+    };
+    assert_eq!(commit_in(&mut group, b, copy_to(b)), Outcome::Refused(Refusal::CopySourceGone));
+    assert_eq!(commit_in(&mut group, a, copy_to(b)), Outcome::Refused(Refusal::NoSuchBucket));
+    assert!(is_written(&commit_in(&mut group, a, copy_to(a))));
+}
+
+#[test]
+fn a_deleted_bucket_leaves_only_the_days_on_which_it_had_bytes() {
+    let (mut group, [a, b, c]) = with_buckets();
+    let keys = |group: &TestGroup| keys_in(&group.records, window(owner())).unwrap();
+    group.time_ms = 10 * DAY_MS;
+    put(&mut group, a, 7, None);
+    group.time_ms = 12 * DAY_MS;
+    put(&mut group, b, 100, None);
+    put(&mut group, c, 1000, None);
+    for bucket in [a, b] {
+        commit_in(&mut group, bucket, OwnerChange::DropBucket { bucket });
+        let clear = crate::bucket::ClearBucket { bucket, from: Bytes::new(), limit: 10 };
+        let cleared = commit_in(&mut group, bucket, OwnerChange::ClearBucket(clear));
+        assert_eq!(cleared, Outcome::BucketCleared { next: None });
+    }
+    assert_eq!(keys(&group), [PLAIN, a, c].map(|bucket| ROOT.key_of(bucket)));
+
+    let of_key = |key| usage::history(&group.records, key, group.time_ms, usage::DAYS).unwrap();
+    let history = History::sum(keys(&group).into_iter().map(of_key).collect());
+    let buckets = vec![("c".to_owned(), vec![0, 0, 0, 1000]), ("plain".to_owned(), vec![0; 4])];
+    assert_eq!(history, History { first_day: 9, bytes: vec![0, 7, 7, 1000], buckets });
+
+    for bucket in [a, c] {
+        commit_in(&mut group, bucket, OwnerChange::ForgetUsage);
+    }
+    assert_eq!(keys(&group), [PLAIN, c].map(|bucket| ROOT.key_of(bucket)));
+    assert_eq!(usage::history(&group.records, ROOT.key_of(c), group.time_ms, 2).unwrap().bytes, [0, 1000]);
+}
