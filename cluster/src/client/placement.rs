@@ -3,7 +3,7 @@
 //! Does not own: the authoritative state, which is in the system group. The copy may be slightly out of date: a node
 //! that does not have a group says so, and the caller looks again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use onggi_storage_engine::format::Record;
@@ -16,6 +16,7 @@ use crate::metadata::key::SystemSpace;
 use crate::metadata::membership::disk_kind::{DiskKindRecord, disk_kinds};
 use crate::metadata::membership::partition_map::PartitionMap;
 use crate::metadata::membership::{self, GroupRecord, NodeRecord, SplitRecord};
+use crate::metadata::spread;
 use crate::metadata::view::MetadataView;
 use crate::metadata::volume::{self, VolumeRecord};
 use crate::raft::{GroupKeys, OwnersRange};
@@ -110,6 +111,16 @@ impl Placement {
     pub fn known_groups(&self) -> impl Iterator<Item = GroupId> {
         let coming = self.split_under_way().map(|split| split.child);
         self.groups.keys().copied().chain(coming.filter(|child| !self.groups.contains_key(child)))
+    }
+
+    /// Returns the groups that share the keys of a user with another group.
+    pub fn spread_groups(&self) -> BTreeSet<GroupId> {
+        let within =
+            self.splits.values().filter(|split| !split.is_under_way() && spread::is_within_user(split.boundary));
+        within
+            .flat_map(|split| [OwnerKey(split.boundary.0 - 1), split.boundary])
+            .map(|key| self.group_of(key))
+            .collect()
     }
 
     pub fn split_under_way(&self) -> Option<&SplitRecord> {

@@ -1,19 +1,18 @@
 //! Determines how much a group holds, and where to split it. Blocking, and pure for one state.
 //! Owns: the walk over the owners, which reads one record of each.
 
-use std::ops::ControlFlow;
-
 use crate::error::Result;
-use crate::id::OwnerKey;
-use crate::metadata::bucket::{self, Counters};
+use crate::metadata::bucket::{Counters, OwnerRecord};
 use crate::metadata::field::Field;
 use crate::metadata::key::OwnerSpace;
 use crate::metadata::membership::RangeRecord;
-use crate::metadata::view::{KeyRange, MetadataView};
+use crate::metadata::spread;
+use crate::metadata::view::{MetadataView, record};
 use crate::raft::work::{Halving, Middle};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Field)]
 pub struct GroupLoad {
+    /// Users who have any of the keys.
     pub owners: u64,
     pub totals: Counters,
     /// Where to divide the entries. `None`: one owner has all of them, or there are none.
@@ -33,19 +32,26 @@ impl GroupLoad {
     }
 
     pub fn of(view: &dyn MetadataView, range: RangeRecord) -> Result<Self> {
-        let mut load = Self::default();
-        for_each_owner(view, range, |_, of_owner| {
-            let Counters { objects, versions, delete_markers, uploads, bytes } = of_owner;
-            load.owners += 1;
+        let (mut load, mut of_keys, mut last_user) = (Self::default(), Vec::new(), None);
+        for owner in spread::keys_in(view, range)? {
+            let found: Option<OwnerRecord> = record(view, &OwnerSpace(owner).owner())?;
+            // What is left of a deleted spread bucket does not tell its user.
+            let user =
+                found.as_ref().map(|found| found.user_key(owner)).or(spread::is_user_key(owner).then_some(owner));
+            if user.is_some() && user != last_user {
+                (load.owners, last_user) = (load.owners + 1, user);
+            }
+            let totals = found.unwrap_or_default().totals;
+            let Counters { objects, versions, delete_markers, uploads, bytes } = totals;
             load.totals.objects += objects;
             load.totals.versions += versions;
             load.totals.delete_markers += delete_markers;
             load.totals.uploads += uploads;
             load.totals.bytes += bytes;
-        })?;
-        // A second walk is made, so that not every owner has to be remembered.
+            of_keys.push((owner, entries(&totals)));
+        }
         let mut halving = Halving::of(load.entries());
-        for_each_owner(view, range, |owner, of_owner| halving.pass(owner, entries(&of_owner)))?;
+        of_keys.into_iter().for_each(|(owner, entries)| halving.pass(owner, entries));
         load.middle = halving.middle();
         Ok(load)
     }
@@ -55,30 +61,12 @@ fn entries(counters: &Counters) -> u64 {
     counters.versions + counters.delete_markers + counters.uploads
 }
 
-fn for_each_owner(
-    view: &dyn MetadataView,
-    range: RangeRecord,
-    mut visit: impl FnMut(OwnerKey, Counters),
-) -> Result<()> {
-    let KeyRange { mut from, to } = OwnerSpace::of_range(range.first, range.last);
-    loop {
-        let mut next = None;
-        view.scan(&from..&to, &mut |key, _| {
-            next = OwnerSpace::owner_of(key);
-            ControlFlow::Break(())
-        })?;
-        let Some(owner) = next else { return Ok(()) };
-        visit(owner, bucket::query::owner_totals(view, owner)?);
-        from = OwnerSpace(owner).all().to;
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use onggi_storage_engine::format::Record;
 
     use super::*;
-    use crate::metadata::bucket::OwnerRecord;
+    use crate::id::OwnerKey;
     use crate::metadata::view::MemoryView;
 
     fn load(versions: &[u64]) -> GroupLoad {

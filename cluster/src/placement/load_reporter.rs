@@ -165,12 +165,14 @@ impl LoadReporter {
     async fn boundary(&self, group: GroupId, point: SplitPoint) -> Result<OwnerKey> {
         let (middle, without) = match point {
             SplitPoint::Owner(owner) => return Ok(owner),
-            SplitPoint::Entries => {
-                (self.survey(group).await?.load.middle, "all of its data belongs to one user, or it is empty")
-            }
-            SplitPoint::Work => {
-                (self.work(group).await?.middle, "all of its work in the last minute was for one user, or it had none")
-            }
+            SplitPoint::Entries => (
+                self.survey(group).await?.load.middle,
+                "all of its data belongs to one user and must stay together, or it is empty",
+            ),
+            SplitPoint::Work => (
+                self.work(group).await?.middle,
+                "all of its work in the last minute was for one user and must stay together, or it had none",
+            ),
         };
         let one_sided = || Error::new(ErrorKind::Conflict, format!("group {}: {without}", group.0));
         middle.map(|middle| middle.boundary).ok_or_else(one_sided)

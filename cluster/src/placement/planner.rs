@@ -119,6 +119,20 @@ pub fn leaders(nodes: &[NodeView], groups: &[GroupView]) -> BTreeMap<GroupId, No
     leaders::choose(&unled, &voters, &Topology::of(nodes))
 }
 
+/// Like `leaders`, for each of the `classes` of all groups.
+pub fn leaders_in(placement: &Placement, nodes: &[NodeView]) -> BTreeMap<GroupId, NodeId> {
+    let groups = placement.groups.values().map(GroupView::of).collect();
+    classes(placement, groups).iter().flat_map(|class| leaders(nodes, class)).collect()
+}
+
+/// Divides groups into sets that are balanced separately. Plans go by numbers of groups, so idle groups would offset those
+/// that one heavy user was split into.
+pub fn classes(placement: &Placement, groups: Vec<GroupView>) -> Vec<Vec<GroupView>> {
+    let spread = placement.spread_groups();
+    let (heavy, others): (Vec<_>, Vec<_>) = groups.into_iter().partition(|view| spread.contains(&view.group));
+    [others, heavy].into_iter().filter(|class| !class.is_empty()).collect()
+}
+
 fn balanced(topology: &Topology, groups: &[&GroupView], size: usize) -> Vec<(GroupId, Vec<NodeId>)> {
     let mut layout = Layout::keep(topology, groups, size);
     layout.fill();

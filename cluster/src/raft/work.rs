@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use crate::id::OwnerKey;
 use crate::metadata::field::{Field, Record};
 use crate::metadata::membership::RangeRecord;
+use crate::metadata::spread;
 use crate::raft::group::Group;
 
 /// The work in the last minute.
@@ -153,33 +154,47 @@ impl Middle {
     }
 }
 
+/// The smaller half of a split must have at least one part in this many.
+pub const SMALLER_HALF_PART: u64 = 4;
+
 /// Finds the best place while it gets the owners in order.
 pub struct Halving {
     all: u64,
     below: u64,
-    /// The best place, with twice its distance from the middle.
-    best: Option<(u64, Middle)>,
+    last: Option<OwnerKey>,
+    best: Option<Middle>,
+    best_between_users: Option<Middle>,
 }
 
 impl Halving {
     pub fn of(all: u64) -> Self {
-        Self { all, below: 0, best: None }
+        Self { all, below: 0, last: None, best: None, best_between_users: None }
     }
 
     pub fn pass(&mut self, owner: OwnerKey, amount: u64) {
-        let (all, below) = (self.all, self.below);
-        let distance = all.abs_diff(2 * below);
+        let (all, here) = (self.all, Middle { boundary: owner, below: self.below });
         // Neither half may be empty.
-        let is_inside = below > 0 && below < all;
-        if is_inside && self.best.is_none_or(|(best, _)| distance < best) {
-            self.best = Some((distance, Middle { boundary: owner, below }));
+        let is_better = |best: Option<Middle>| here.smaller_half(all) > best.map_or(0, |best| best.smaller_half(all));
+        if is_better(self.best) {
+            self.best = Some(here);
         }
-        self.below += amount;
+        let is_far = self.last.is_some_and(|last| owner.0.abs_diff(last.0) > spread::KEYS_MAX);
+        if (is_far || spread::is_user_key(owner)) && is_better(self.best_between_users) {
+            self.best_between_users = Some(here);
+        }
+        (self.below, self.last) = (self.below + amount, Some(owner));
     }
 
-    /// Returns `None` if one owner has everything, or there is nothing.
+    /// Returns `None` if one owner has everything, or there is nothing. Divides a user only if no place between two users
+    /// is good enough, because the user's quota is then no longer exact.
     pub fn middle(self) -> Option<Middle> {
-        self.best.map(|(_, middle)| middle)
+        let best = self.best?;
+        let enough = best.smaller_half(self.all).min(self.all.div_ceil(SMALLER_HALF_PART));
+        let Some(between) = self.best_between_users.filter(|between| between.smaller_half(self.all) >= enough) else {
+            return Some(best);
+        };
+        // The user's own key may have nothing yet.
+        Some(Middle { boundary: spread::user_key_at(between.boundary).unwrap_or(between.boundary), ..between })
     }
 }
 
@@ -189,9 +204,9 @@ mod tests {
 
     use tokio::time::Instant;
 
-    use crate::id::OwnerKey;
+    use crate::id::{BucketId, OwnerKey, UserId};
     use crate::metadata::membership::RangeRecord;
-    use crate::raft::work::{Middle, Work, WorkMeter};
+    use crate::raft::work::{Halving, Middle, Work, WorkMeter};
 
     struct WorkScript {
         begun: Instant,
@@ -258,6 +273,21 @@ mod tests {
         let scene = WorkScript::new();
         scene.add(0, &[1000, 0, 0, 97_000, 1000, 1000]);
         assert!(scene.lately(0).smaller_half() < 6000, "one owner has nearly all: {:?}", scene.lately(0));
+    }
+
+    #[test]
+    fn a_user_is_divided_only_if_no_place_between_users_is_good_enough() {
+        // The key of user 1 is below that of user 2.
+        let key = |user: u64, bucket: u64| UserId(user).key_of(BucketId::spread(bucket));
+        let middle = |of_first: u64| {
+            let mut halving = Halving::of(of_first + 120);
+            halving.pass(key(1, 1), of_first);
+            (1..=12).for_each(|bucket| halving.pass(key(2, bucket), 10));
+            halving.middle().map(|middle| (middle.boundary, middle.below))
+        };
+        assert_eq!(middle(0), Some((key(2, 7), 60)));
+        assert_eq!(middle(20), Some((key(2, 6), 70)));
+        assert_eq!(middle(40), Some((UserId(2).owner_key(), 40)));
     }
 
     #[test]

@@ -21,7 +21,7 @@ use crate::metadata::membership::{GroupRecord, NodeState};
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
 use crate::placement::Parts;
-use crate::placement::planner::{self, GroupView, NodeView};
+use crate::placement::planner::{self, NodeView};
 use crate::raft::Group;
 
 /// Interval for checking the groups that this node leads, while any group is moving.
@@ -220,8 +220,7 @@ async fn plan_leaders(placement: Arc<Placement>) -> Result<Leaders> {
         // All nodes count as up, because nodes may disagree about that.
         let nodes: Vec<NodeView> =
             placement.nodes.values().map(|record| NodeView::in_placement(&placement, record, true)).collect();
-        let groups: Vec<GroupView> = placement.groups.values().map(GroupView::of).collect();
-        Ok(Arc::new(planner::leaders(&nodes, &groups)))
+        Ok(Arc::new(planner::leaders_in(&placement, &nodes)))
     };
     blocking::run("plan the leaders", plan).await
 }

@@ -25,7 +25,7 @@ use crate::metadata::system_change::SystemChange;
 use crate::placement::Parts;
 use crate::placement::mover::gone_nodes::{self, GoneNodes};
 use crate::placement::mover::volume_rebalancer::VolumeRebalancer;
-use crate::placement::planner::{GroupView, NodeView, on_disks, plan};
+use crate::placement::planner::{GroupView, NodeView, classes, on_disks, plan};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -227,14 +227,18 @@ pub async fn targets(mut nodes: Vec<NodeView>, groups: Vec<GroupView>, placement
             node.role.tier = if node.role.is_metadata_only { Tier::Full } else { Tier::Usual };
         }
     }
+    let classes = classes(placement, groups);
     let plan_all = move || {
-        let without_bytes: Vec<GroupView> =
-            groups.iter().filter(|view| in_volumes.contains(&view.group)).cloned().collect();
-        let on_disks = on_disks(&nodes, &without_bytes, voters);
-        let (system, owners): (Vec<_>, Vec<_>) = groups.into_iter().partition(|view| view.group == GroupId::SYSTEM);
-        let mut targets = plan(&nodes, &system, system_voters(&nodes)).targets;
-        targets.extend(plan(&nodes, &owners, voters).targets);
-        targets.extend(on_disks);
+        let mut targets = Targets::new();
+        for groups in classes {
+            let without_bytes: Vec<GroupView> =
+                groups.iter().filter(|view| in_volumes.contains(&view.group)).cloned().collect();
+            let on_disks = on_disks(&nodes, &without_bytes, voters);
+            let (system, owners): (Vec<_>, Vec<_>) = groups.into_iter().partition(|view| view.group == GroupId::SYSTEM);
+            targets.extend(plan(&nodes, &system, system_voters(&nodes)).targets);
+            targets.extend(plan(&nodes, &owners, voters).targets);
+            targets.extend(on_disks);
+        }
         Ok(targets)
     };
     blocking::run("plan the placement of groups", plan_all).await

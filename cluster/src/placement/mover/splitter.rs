@@ -7,15 +7,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::client::placement::PlacementView;
+use crate::client::placement::{Placement, PlacementView};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::GroupId;
 use crate::metadata::command::{Change, GroupChange, Split};
 use crate::metadata::membership::{NodeState, SplitRecord};
 use crate::metadata::outcome::{Outcome, Refusal};
+use crate::metadata::spread;
 use crate::metadata::system_change::SystemChange;
 use crate::placement::{GroupLoad, LoadReporter, Parts, SplitPoint};
-use crate::raft::work::Work;
+use crate::raft::work::{Middle, SMALLER_HALF_PART, Work};
 use crate::raft::{Group, GroupSet};
 
 // Begins to split a group that has grown too large, or has been too busy for long, on the node that leads it.
@@ -97,18 +98,15 @@ fn is_divided(parent: &Group, split: &SplitRecord) -> bool {
     parent.owners().is_some_and(|owners| !owners.contains(split.boundary))
 }
 
-/// A group takes at least hours to grow by its limit, and each check costs a walk over its owners. The work of a group
-/// is measured for the same time.
-const AUTO_SPLIT_INTERVAL: Duration = Duration::from_secs(60);
-
-/// The smaller half must have at least one part in this many of the limit. So a half has to grow much before it is
-/// split again, and a group in which one owner has nearly everything is not split. If a group is too busy, the smaller
-/// half must have the same part of the work.
-const SMALLER_HALF_PART: u64 = 4;
-
-/// A group is split for its work if that was too much in this many consecutive checks. An upload or a backup that ends
-/// by itself causes no split.
+/// A group is split for its work if that was too much in this many consecutive checks. Each check costs a walk over its
+/// owners.
 const BUSY_LOOKS: u32 = 10;
+
+/// While spread users have fewer groups than this for each node, a split within a user needs only one part in
+/// `SPREAD_LIMIT_PART` of the limits. By default that is 100 operations a second, which a hard disk feels, or 200,000
+/// entries: a user who keeps a few nodes busy should use the idle ones long before a group reaches its limit.
+const SPREAD_GROUPS_PER_NODE: usize = 2;
+const SPREAD_LIMIT_PART: u64 = 50;
 
 /// Groups are never merged, and different users are busy each year, so without a limit the number of splits would keep
 /// growing. This many groups for each node are enough to distribute the work. Idle ones take a hundredth of a core
@@ -123,6 +121,8 @@ pub struct AutoSplit {
     pub entries_max: u64,
     /// Limit for the operations in a minute.
     pub operations_max: u64,
+    /// How long a group is too busy before it is split.
+    pub split_after: Duration,
 }
 
 impl AutoSplit {
@@ -130,10 +130,11 @@ impl AutoSplit {
     pub async fn run(self) {
         let mut busy = BusyGroups::default();
         loop {
-            tokio::time::sleep(AUTO_SPLIT_INTERVAL).await;
+            tokio::time::sleep(self.split_after / BUSY_LOOKS).await;
             let led = self.groups.all().into_iter().filter(|group| group.is_leader() && group.id() != GroupId::SYSTEM);
             let led: Vec<Arc<Group>> = led.collect();
-            busy.look(led.iter().map(|group| (group.id(), group.work().unwrap_or_default())), self.operations_max);
+            let limit = |work: &Work| self.limit(self.operations_max, work.middle);
+            busy.look(led.iter().map(|group| (group.id(), group.work().unwrap_or_default())), limit);
             for group in led.iter().map(|group| group.id()) {
                 if let Err(error) = self.look(group, &mut busy).await {
                     tracing::debug!(group = group.0, %error, "cannot check whether a group is too large");
@@ -144,7 +145,7 @@ impl AutoSplit {
 
     async fn look(&self, group: GroupId, busy: &mut BusyGroups) -> Result<()> {
         let load = self.load_reporter.survey(group).await?.load;
-        let point = if is_too_large(&load, self.entries_max) {
+        let point = if is_too_large(&load, self.limit(self.entries_max, load.middle)) {
             SplitPoint::Entries
         } else if busy.is_for_long(group) && self.may_have_more_groups() {
             SplitPoint::Work
@@ -162,11 +163,29 @@ impl AutoSplit {
 
     fn may_have_more_groups(&self) -> bool {
         let placement = self.placement.now();
-        let active = placement.nodes.values().filter(|record| record.state == NodeState::Active).count();
-        placement.map.partitions().len() < GROUPS_PER_NODE_MAX * active
+        placement.map.partitions().len() < GROUPS_PER_NODE_MAX * active_nodes(&placement)
+    }
+
+    fn limit(&self, usual: u64, middle: Option<Middle>) -> u64 {
+        limit(&self.placement.now(), usual, middle)
     }
 }
 
+/// Returns the size or work from which a group is split at `middle`.
+fn limit(placement: &Placement, usual: u64, middle: Option<Middle>) -> u64 {
+    let nodes = active_nodes(placement);
+    let is_early = nodes > 1
+        && middle.is_some_and(|middle| spread::is_within_user(middle.boundary))
+        && placement.spread_groups().len() < SPREAD_GROUPS_PER_NODE * nodes;
+    if is_early { usual / SPREAD_LIMIT_PART } else { usual }
+}
+
+fn active_nodes(placement: &Placement) -> usize {
+    placement.nodes.values().filter(|record| record.state == NodeState::Active).count()
+}
+
+/// The smaller half must have a part of the limit. So a half has to grow much before it is split again, and a group in
+/// which one key has nearly everything is not split.
 fn is_too_large(load: &GroupLoad, entries_max: u64) -> bool {
     load.entries() > entries_max && load.smaller_half() >= entries_max / SMALLER_HALF_PART
 }
@@ -184,8 +203,8 @@ struct BusyGroups {
 impl BusyGroups {
     /// `led`: every group that this node leads. The count of any other group, and of one that is not too busy, starts
     /// again.
-    fn look(&mut self, led: impl Iterator<Item = (GroupId, Work)>, operations_max: u64) {
-        let busy = led.filter(|(_, work)| is_too_busy(work, operations_max));
+    fn look(&mut self, led: impl Iterator<Item = (GroupId, Work)>, limit: impl Fn(&Work) -> u64) {
+        let busy = led.filter(|(_, work)| is_too_busy(work, limit(work)));
         self.looks = busy.map(|(group, _)| (group, self.looks.get(&group).map_or(1, |looks| looks + 1))).collect();
     }
 
@@ -200,14 +219,66 @@ impl BusyGroups {
 
 #[cfg(test)]
 mod tests {
-    use crate::id::{GroupId, OwnerKey};
+    use crate::client::placement::Placement;
+    use crate::id::{BucketId, GroupId, NodeId, OwnerKey, UserId};
     use crate::metadata::bucket::Counters;
+    use crate::metadata::membership::partition_map::PartitionMap;
+    use crate::metadata::membership::{GroupRecord, SplitRecord};
     use crate::placement::GroupLoad;
-    use crate::placement::mover::splitter::{BUSY_LOOKS, BusyGroups, is_too_busy, is_too_large};
-    use crate::raft::work::{Middle, Work};
+    use crate::placement::mover::splitter::{BUSY_LOOKS, BusyGroups, is_too_busy, is_too_large, limit};
+    use crate::placement::mover::targets;
+    use crate::placement::planner::{self, GroupView, NodeView};
+    use crate::raft::work::{Halving, Middle, Work};
+    use crate::testing::node_record;
 
     fn middle(below: u64) -> Option<Middle> {
         Some(Middle { boundary: OwnerKey(1), below })
+    }
+
+    /// Carries out the plan for all groups.
+    async fn settle(placement: &mut Placement, nodes: &[NodeView]) {
+        let groups = placement.groups.values().map(GroupView::of).collect();
+        let planned = targets(nodes.to_vec(), groups, placement).await.unwrap();
+        for (group, target) in planned {
+            placement.groups.insert(group, GroupRecord::settled(group, target));
+        }
+    }
+
+    /// Each bucket has 60 operations a second, so all together are far below the usual limit.
+    #[tokio::test]
+    async fn twelve_busy_buckets_of_one_user_end_evenly_on_six_nodes() {
+        let keys: Vec<OwnerKey> = (1..=12).map(|number| UserId::ROOT.key_of(BucketId::spread(number))).collect();
+        let mut placement = Placement::alone(PartitionMap::even(16), NodeId(1));
+        placement.nodes = (1..=6).map(|node| (NodeId(node), node_record(NodeId(node)))).collect();
+        let nodes: Vec<NodeView> = placement.nodes.values().map(|record| NodeView::of(record, true)).collect();
+        for child in (17..).map(GroupId) {
+            settle(&mut placement, &nodes).await;
+            let too_busy = |group: GroupId| {
+                let here: Vec<OwnerKey> =
+                    keys.iter().copied().filter(|key| placement.group_of(*key) == group).collect();
+                let operations = 3600 * here.len() as u64;
+                let mut halving = Halving::of(operations);
+                here.into_iter().for_each(|key| halving.pass(key, 3600));
+                let work = Work { operations, middle: halving.middle() };
+                work.middle.filter(|_| is_too_busy(&work, limit(&placement, 300_000, work.middle)))
+            };
+            let Some(Middle { boundary, .. }) = placement.groups.keys().copied().find_map(too_busy) else { break };
+            let parent = placement.group_of(boundary);
+            let range = placement.map.range_of(parent).unwrap();
+            let inherited = GroupRecord::settled(child, placement.voters(parent).to_vec());
+            placement.map = placement.map.split(parent, boundary, child).unwrap();
+            placement.groups.insert(child, inherited);
+            placement.splits.insert(child, SplitRecord { child, parent, range, boundary, begun_ms: 0, floor: Some(1) });
+        }
+        let groups: Vec<GroupId> = keys.iter().map(|key| placement.group_of(*key)).collect();
+        let leaders = planner::leaders_in(&placement, &nodes);
+        for node in (1..=6).map(NodeId) {
+            let held = groups.iter().filter(|group| placement.voters(**group).contains(&node)).count();
+            let led = groups.iter().filter(|group| leaders[*group] == node).count();
+            assert_eq!((held, led), (6, 2), "buckets on {node:?}");
+        }
+        let within = Some(Middle { boundary: keys[1], below: 1 });
+        assert_eq!(limit(&placement, 300_000, within), 300_000, "there are enough groups");
     }
 
     #[test]
@@ -251,7 +322,7 @@ mod tests {
         let mut busy = BusyGroups::default();
         let mut after = |looks: u32, led: &[(GroupId, u64)]| {
             for _ in 0..looks {
-                busy.look(led.iter().map(|(group, operations)| (*group, work(*operations))), 1000);
+                busy.look(led.iter().map(|(group, operations)| (*group, work(*operations))), |_| 1000);
             }
             busy.is_for_long(group)
         };
