@@ -79,6 +79,8 @@ struct Scenario {
     is_one_host: bool,
     /// The operator gives nodes back until no more may leave.
     shrinks: bool,
+    /// The owners of a group are the spread buckets of one user with a quota, so that splits fall between them.
+    spreads: bool,
     disk_faults: Option<DiskFaults>,
     accident: Option<Accident>,
     code: Code,
@@ -107,15 +109,18 @@ impl Scenario {
             groups,
             is_one_host,
             shrinks,
+            spreads: seed % 7 >= 5,
             disk_faults: None,
             accident: None,
             code: Code::Auto,
             allowed,
             trouble,
         };
-        let with = |accident, allowed, sizes: [(u64, bool); 5]| {
+        let with = |accident: Accident, allowed, sizes: [(u64, bool); 5]| {
             let (nodes, is_one_host) = sizes[(seed / 40 % 5) as usize];
-            Self { nodes, is_one_host, accident: Some(accident), allowed, ..plain }
+            // That run measures space, which moving groups would change.
+            let spreads = plain.spreads && accident != Accident::FullDisks;
+            Self { nodes, is_one_host, spreads, accident: Some(accident), allowed, ..plain }
         };
         let splits = Allowed { groups: true, ..Allowed::NOTHING };
         match seed % 40 {

@@ -184,6 +184,8 @@ impl Client {
             content,
             etag: tag(value, false),
             random: self.dice.random(),
+            // Never reached, but the groups keep their totals for it.
+            quota_bytes: owner.bucket.is_spread().then_some(1 << 40),
             ..put_object(owner.bucket, key)
         };
         let written = written(action, commit(up, owner, OwnerChange::PutObject(put)).await);

@@ -151,6 +151,8 @@ pub async fn open(
         node,
         newest_level,
         groups: scenario.groups,
+        // `World` chooses which buckets are spread.
+        spread_buckets: crate::SpreadBuckets::Never,
         code: scenario.code,
         disk_kind: match (scenario.groups, node.0 % 3) {
             // That run measures space, which moving groups would change.

@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::Scenario;
 use super::clock::BEGIN_MS;
 use super::node::{self, DiskHealth, Node, Process, SYNC_TIME, Up};
+use crate::client::bucket_steps::NewBucket;
 use crate::cluster::Cluster;
 use crate::id::{BucketId, GroupId, NodeId, OwnerKey, TokenId, UserId};
 use crate::metadata::command::Change;
@@ -108,7 +109,8 @@ impl World {
     async fn make_owners(&self, first: &Cluster) {
         let mut owners: Vec<Owner> = Vec::new();
         let mut of_group: BTreeMap<GroupId, usize> = BTreeMap::new();
-        let metadata = first.metadata();
+        let (metadata, spreads) = (first.metadata(), self.inner.scenario.spreads);
+        assert!(!spreads || metadata.reaches(Level(3)).await, "the founder has not raised the level");
         for number in 0.. {
             if owners.len() == self.inner.scenario.groups as usize * OWNERS_OF_GROUP {
                 break;
@@ -121,9 +123,12 @@ impl World {
             if *count == OWNERS_OF_GROUP {
                 continue;
             }
-            *count += 1;
-            let bucket = make_bucket(first, user).await;
-            owners.push(Owner { number: owners.len(), owner: user.owner_key(), bucket });
+            let buckets = if spreads { OWNERS_OF_GROUP } else { 1 };
+            for _ in 0..buckets {
+                *count += 1;
+                let bucket = make_bucket(first, user, owners.len(), spreads).await;
+                owners.push(Owner { number: owners.len(), owner: user.key_of(bucket), bucket });
+            }
         }
         *self.inner.owners.lock() = owners;
     }
@@ -203,10 +208,11 @@ impl World {
         node.starts += 1;
         let (start, scenario, network) = (node.starts, self.inner.scenario, self.inner.network.clone());
         // The operator uses the first stop of the oldest nodes for an upgrade. So two releases run side by side until then.
-        // A cluster that shrinks, or loses disks, has volumes from the start.
+        // A cluster that shrinks, or loses disks, has volumes from the start. Spread buckets need level 3.
         let is_old = start == 1
             && id.0 <= OLD_NODES
             && !scenario.shrinks
+            && !scenario.spreads
             && scenario.disk_faults.is_none()
             && scenario.accident.is_none();
         let newest_level = if is_old { Level(id.0 as u8) } else { Level::NEWEST };
@@ -412,10 +418,10 @@ impl World {
     }
 }
 
-async fn make_bucket(cluster: &Cluster, user: UserId) -> BucketId {
-    let name = format!("bucket{}", user.0);
-    match cluster.metadata().create_bucket(user, name, String::new()).await.expect("creates a bucket") {
-        Outcome::BucketCreated { bucket } => bucket,
+async fn make_bucket(cluster: &Cluster, user: UserId, number: usize, spreads: bool) -> BucketId {
+    let (metadata, name) = (cluster.metadata(), format!("bucket{number}"));
+    match metadata.create_bucket_steps(user, name, NewBucket::default(), spreads).await.expect("creates a bucket") {
+        Outcome::BucketCreated { bucket } if bucket.is_spread() == spreads => bucket,
         other => panic!("{other:?}"),
     }
 }

@@ -1,8 +1,9 @@
-//! The counters of every bucket match its records.
+//! The counters of every bucket match its records, and the total of a user in a group matches the counters.
 
 use crate::metadata::bucket;
 use crate::metadata::object::query::ListObjects;
 use crate::metadata::object::{self, VersionKind};
+use crate::metadata::spread;
 use crate::simulation::world::World;
 
 pub fn check(world: &World) {
@@ -25,6 +26,14 @@ pub fn check(world: &World) {
             // Unfinished uploads have parts, too.
             assert!(counters.bytes >= bytes, "node {}, {owner:?}: {counters:?}", id.0);
             assert!(counters.uploads > 0 || counters.bytes == bytes, "node {}, {owner:?}: {counters:?}", id.0);
+
+            let user_key = owner.bucket.user_key(owner.owner);
+            let parts = up.cluster.placement().map.parts(spread::window(user_key));
+            let part = parts.into_iter().find(|part| part.contains(owner.owner)).expect("has a group");
+            let here = world.owners().into_iter().filter(|other| part.contains(other.owner));
+            let counted = here.map(|other| bucket::query::counters(&view, other.owner, other.bucket).expect("reads"));
+            let total = bucket::quota::bytes_in(&view, user_key, part).expect("reads");
+            assert_eq!(total, counted.map(|counters| counters.bytes).sum::<u64>(), "node {}, {owner:?}", id.0);
         }
     }
 }
