@@ -2,9 +2,10 @@
 //! (docs/internals/backup.md).
 //! Owns: where packs end, and the commands of each step of a restore. Does not own: the files of a backup, and the order
 //! of the steps (`onggi admin backup`).
-//! Invariant: the packs of an owner, and their payloads, are of one state. Every step of a restore can be repeated.
+//! Invariant: the packs of a user in one group, and their payloads, are of one state. Every step of a restore can be
+//! repeated.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
@@ -20,12 +21,13 @@ use crate::id::{BlobId, OwnerKey, UserId};
 use crate::metadata::backup::{self, InlinePayload, Kept, Pack, PackPayloads, RestoreCluster, RestoreOwner, StoredRow};
 use crate::metadata::command::Change;
 use crate::metadata::key::{self, OwnerSpace, SystemSpace};
+use crate::metadata::membership::RangeRecord;
 use crate::metadata::object::Content;
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::system_change::SystemChange;
 use crate::metadata::view::{KeyRange, MetadataView};
-use crate::metadata::{account, bucket, contents};
+use crate::metadata::{account, bucket, contents, spread};
 
 /// The newest level that this release can back up and restore.
 pub const LEVEL: Level = Level::NEWEST;
@@ -70,21 +72,29 @@ pub struct NextPack {
     pub files: Option<(Bytes, Bytes)>,
 }
 
-/// The packs of one state.
+/// The packs of the accounts or of a user, in one state of each group.
 pub struct Packs {
-    /// Keeps the blobs of this owner.
-    backup: Option<(DataClient, OwnerKey)>,
+    backups: Backups,
+    user: Option<UserId>,
     view: HeldView,
     rest: KeyRange,
+    /// The user's first key in the next group.
+    next_key: Option<OwnerKey>,
 }
 
 impl Packs {
     pub async fn next(&mut self, known: &HashSet<PackName>) -> Result<Option<NextPack>> {
-        if let Some((data, owner)) = &self.backup {
-            data.readers().backup_goes_on(*owner);
-        }
-        let rest = self.rest.clone();
-        let (pack, inline) = self.view.read(move |view| cut(view, &rest)).await?;
+        let (pack, inline) = loop {
+            if let Some(user) = self.user {
+                self.backups.data.readers().backup_goes_on(user.owner_key());
+            }
+            let rest = self.rest.clone();
+            let (pack, inline) = self.view.read(move |view| cut(view, &rest)).await?;
+            match self.user.zip(self.next_key).filter(|_| pack.rows.is_empty()) {
+                Some((user, first)) => *self = self.backups.packs_from(user, first).await?,
+                None => break (pack, inline),
+            }
+        };
         let Some(last) = pack.rows.last() else { return Ok(None) };
         self.rest.from = [&last.key[..], &[0]].concat();
         let records = pack.to_bytes();
@@ -102,8 +112,7 @@ impl Packs {
 fn cut(view: &dyn MetadataView, range: &KeyRange) -> Result<(Pack, BTreeSet<BlobId>)> {
     let (mut pack, mut inline, mut pack_bytes, mut failure) = (Pack::default(), BTreeSet::new(), 0, None);
     view.scan(range.bounds(), &mut |key, value| {
-        let is_kept = matches!(backup::kept_of_system(key), Kept::Always | Kept::WithMasterKey);
-        if OwnerSpace::owner_of(key).is_none() && !is_kept {
+        if !backup::is_backed_up(key) {
             return ControlFlow::Continue(());
         }
         let mut row_bytes = (key.len() + value.len()) as u64;
@@ -169,13 +178,22 @@ impl Backups {
         if self.metadata.read(Route::System, backup::restore).await?.is_some() {
             return Err(refused(&Refusal::Restoring));
         }
-        let (route, rest) = match user.map(UserId::owner_key) {
-            Some(owner) => (Route::Owner(owner), OwnerSpace(owner).all()),
-            None => (Route::System, SystemSpace.all()),
-        };
-        user.inspect(|user| self.data.readers().backup_begins(user.owner_key()));
-        let backup = user.map(|user| (self.data.clone(), user.owner_key()));
-        Ok(Packs { backup, view: self.metadata.hold(route).await?, rest })
+        if let Some(user) = user {
+            return self.packs_from(user, user.owner_key()).await;
+        }
+        let view = self.metadata.hold(Route::System).await?;
+        Ok(Packs { backups: self.clone(), user, view, rest: SystemSpace.all(), next_key: None })
+    }
+
+    /// Returns the packs of a user from one of the user's keys on.
+    async fn packs_from(&self, user: UserId, first: OwnerKey) -> Result<Packs> {
+        self.data.readers().backup_begins(user.owner_key());
+        let view = self.metadata.hold(Route::Owner(first)).await?;
+        // Read afterwards, so that they include every bucket of that state.
+        let keys = RangeRecord { first, last: self.metadata.keys_of(user).await?.last.max(first) };
+        let last = self.metadata.first_part(keys).last;
+        let (rest, next_key) = (OwnerSpace::of_range(first, last), keys.after(last).map(|rest| rest.first));
+        Ok(Packs { backups: self.clone(), user: Some(user), view, rest, next_key })
     }
 
     /// Reads a range of the stored bytes. Fails with `NotFound` if they were freed since the record was read.
@@ -193,7 +211,14 @@ impl Backups {
 
     /// Returns those blobs of a user that were not restored yet.
     pub async fn missing(&self, user: UserId, blobs: Vec<BlobId>) -> Result<Vec<BlobId>> {
-        let owner = user.owner_key();
+        let (by_key, mut missing) = (by_key(user, blobs, |blob| Some(blob.owner())), Vec::new());
+        for (owner, blobs) in by_key {
+            missing.extend(self.missing_under(owner, blobs).await?);
+        }
+        Ok(missing)
+    }
+
+    async fn missing_under(&self, owner: OwnerKey, blobs: Vec<BlobId>) -> Result<Vec<BlobId>> {
         let look_up = move |view: &dyn MetadataView| {
             let mut missing = Vec::new();
             for blob in &blobs {
@@ -226,13 +251,25 @@ impl Backups {
     /// Call it when all blobs of the user are restored.
     pub async fn put_records(&self, backup_ms: u64, user: UserId, pack: Pack, payloads: PackPayloads) -> Result<()> {
         self.check_owners_may_change(backup_ms).await?;
-        let (owner, level) = (user.owner_key(), self.metadata.level());
+        let rows = by_key(user, pack.rows, |row| OwnerSpace::owner_of(&row.key));
+        let mut payloads = by_key(user, payloads.payloads, |inline| Some(inline.blob.owner()));
+        for (owner, rows) in rows {
+            self.put_under(owner, rows, payloads.remove(&owner).unwrap_or_default()).await?;
+        }
+        for (owner, payloads) in payloads {
+            self.put_under(owner, Vec::new(), payloads).await?;
+        }
+        Ok(())
+    }
+
+    async fn put_under(&self, owner: OwnerKey, rows: Vec<StoredRow>, payloads: Vec<InlinePayload>) -> Result<()> {
+        let level = self.metadata.level();
         let translate = move |view: &dyn MetadataView| {
-            let mut rows = pack.rows.clone();
+            let mut rows = rows.clone();
             backup::translate(view, owner, &mut rows, level).map(|clock| (rows, clock))
         };
         let (rows, clock) = self.metadata.read(Route::Owner(owner), translate).await?;
-        let of_payloads = batches(payloads.payloads, |inline| inline.payload.len());
+        let of_payloads = batches(payloads, |inline| inline.payload.len());
         let of_payloads = of_payloads.into_iter().map(|payloads| (Vec::new(), payloads));
         for (rows, payloads) in of_payloads.chain(row_batches(rows).into_iter().map(|rows| (rows, Vec::new()))) {
             let change = OwnerChange::Restore(RestoreOwner::RestoreRows { rows, payloads, clock });
@@ -254,8 +291,8 @@ impl Backups {
             return Err(refused(&Refusal::NoSuchUser));
         }
         let level = self.metadata.level();
-        let derive = move |view: &dyn MetadataView| backup::derived_rows(view, user, level);
-        let mut rows = self.metadata.read(Route::Owner(user.owner_key()), derive).await?;
+        let derive = move |view: &dyn MetadataView, owner: OwnerKey| backup::derived_rows(view, user, owner, level);
+        let mut rows = self.metadata.read_keys(user, derive).await?.concat();
         let taken = self.names_of_others(user, &rows).await?;
         let is_of = |row: &StoredRow, name: &String| {
             row.key == SystemSpace.bucket_name(name) || row.key == SystemSpace.user_bucket(user, name)
@@ -311,6 +348,16 @@ impl Backups {
 
 fn refused(refusal: &Refusal) -> Error {
     Error::new(ErrorKind::Conflict, refusal.to_string())
+}
+
+/// Divides items by their keys. What is not the user's goes with the user's own key, where it is refused.
+fn by_key<T>(user: UserId, items: Vec<T>, key_of: impl Fn(&T) -> Option<OwnerKey>) -> BTreeMap<OwnerKey, Vec<T>> {
+    let (window, mut by_key) = (spread::window(user.owner_key()), BTreeMap::<OwnerKey, Vec<T>>::new());
+    for item in items {
+        let owner = key_of(&item).filter(|owner| window.contains(*owner)).unwrap_or(window.first);
+        by_key.entry(owner).or_default().push(item);
+    }
+    by_key
 }
 
 fn row_batches(rows: Vec<StoredRow>) -> Vec<Vec<StoredRow>> {

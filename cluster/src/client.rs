@@ -9,10 +9,12 @@ pub mod disk_roles;
 mod held_view;
 pub(crate) mod placement;
 mod proposer;
+mod quota;
 mod reader;
 mod remote_view;
 mod routing;
 mod service;
+pub mod user_keys;
 pub mod user_removal;
 mod wire;
 
@@ -23,7 +25,9 @@ use onggi_storage_engine::format::Level;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use crate::client::bucket_steps::SpreadBuckets;
 use crate::client::proposer::Proposer;
+use crate::client::quota::Readings;
 use crate::client::reader::Reader;
 use crate::clock::{ClusterClock, FAR_OFF_MS, TimeRange};
 use crate::error::{Error, ErrorKind, Result};
@@ -62,6 +66,8 @@ struct ClientParts {
     clock: ClusterClock,
     host: ThisHost,
     in_flight: Arc<Semaphore>,
+    spread_buckets: SpreadBuckets,
+    readings: Readings,
 }
 
 impl MetadataClient {
@@ -72,16 +78,26 @@ impl MetadataClient {
         admission: Admission,
         host: ThisHost,
         proposals_in_flight_max: usize,
+        spread_buckets: SpreadBuckets,
     ) -> Self {
         let in_flight = Arc::new(Semaphore::new(proposals_in_flight_max));
         let (proposer, reader) = (Proposer::new(routing.clone(), admission), Reader::new(routing));
-        Self { inner: Arc::new(ClientParts { proposer, reader, random, clock, host, in_flight }) }
+        let readings = Readings::default();
+        Self {
+            inner: Arc::new(ClientParts { proposer, reader, random, clock, host, in_flight, spread_buckets, readings }),
+        }
     }
 
     /// Commits a change in the owner's group, or in the system group. A refusal is an `Outcome`, not an error.
     /// Continues if the caller is dropped. After the error `OutcomeUnknown`, the change may have been applied.
     /// A change that needs several log entries is sent until it is decided, unless the caller is dropped between two.
     pub async fn commit(&self, mut change: Change) -> Result<Outcome> {
+        if let Change::Owner { owner, change } = &mut change
+            && let Some((bucket, quota_bytes)) = change.quota_mut()
+        {
+            let elsewhere = self.bytes_elsewhere(bucket.user_key(*owner), *owner, *quota_bytes).await;
+            *quota_bytes = quota_bytes.saturating_sub(elsewhere);
+        }
         for _ in 0..ENTRIES_MAX {
             let again = change.may_be_unfinished().then(|| Box::new(change.clone()));
             match (self.commit_once(change).await?, again) {

@@ -27,6 +27,7 @@ pub mod testing;
 use onggi_metadata::error;
 pub use onggi_metadata::{self as metadata, id};
 
+pub use client::bucket_steps::SpreadBuckets;
 pub use client::{HeldView, MetadataClient, Route};
 pub use cluster::{
     Cluster, ClusterNetwork, ClusterOptions, ClusterStatus, GroupWithoutQuorum, MembershipOptions, OpenMember, Serve,

@@ -14,11 +14,11 @@ use crate::client::placement::Placement;
 use crate::client::{MetadataClient, Route};
 use crate::data::{BlobLayout, DataClient, Held};
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::{BlobId, EntryId, NodeId, OwnerKey, UserId};
+use crate::id::{BlobId, EntryId, NodeId, UserId};
 use crate::metadata::command::Change;
 use crate::metadata::contents::Naming;
 use crate::metadata::key::{self, BucketKey, Key, OwnerSpace, TreeKey, TreeSpace};
-use crate::metadata::membership::{NodeRecord, NodeState};
+use crate::metadata::membership::{NodeRecord, NodeState, RangeRecord};
 use crate::metadata::object::Content;
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
@@ -82,9 +82,12 @@ impl Losses {
     /// Returns what cannot be read among the next records of a user, and the key at which the next page begins.
     pub async fn page(&self, user: UserId, from: Option<Vec<u8>>) -> Result<(Vec<Lost>, Option<Vec<u8>>)> {
         self.check_level().await?;
-        let owner = user.owner_key();
-        let read = move |view: &dyn MetadataView| rows(view, owner, from.clone());
+        let keys = self.metadata.keys_of(user).await?;
+        let owner = from.as_deref().and_then(OwnerSpace::owner_of).unwrap_or(keys.first).clamp(keys.first, keys.last);
+        let part = self.metadata.first_part(RangeRecord { first: owner, ..keys });
+        let read = move |view: &dyn MetadataView| rows(view, part, from.clone());
         let (mut rows, next) = self.metadata.read(Route::Owner(owner), read).await?;
+        let next = next.or_else(|| keys.after(part.last).map(|rest| OwnerSpace(rest.first).all().from));
         let unreadable = self.unreadable(rows.iter().flat_map(|row| row.blobs.clone()).collect()).await?;
         rows.iter_mut().for_each(|row| row.blobs.retain(|(blob, ..)| unreadable.contains(blob)));
         rows.retain(|row| !row.blobs.is_empty());
@@ -235,8 +238,8 @@ fn refill(
 }
 
 /// Returns the next objects and files that have bytes in chunks, and the key after them.
-fn rows(view: &dyn MetadataView, owner: OwnerKey, from: Option<Vec<u8>>) -> Result<(Vec<Row>, Option<Vec<u8>>)> {
-    let mut range = OwnerSpace(owner).all();
+fn rows(view: &dyn MetadataView, keys: RangeRecord, from: Option<Vec<u8>>) -> Result<(Vec<Row>, Option<Vec<u8>>)> {
+    let mut range = OwnerSpace::of_range(keys.first, keys.last);
     range.from = from.unwrap_or_default().max(range.from);
     let mut records = Vec::new();
     view.scan(range.bounds(), &mut |key, value| {
@@ -252,6 +255,7 @@ fn rows(view: &dyn MetadataView, owner: OwnerKey, from: Option<Vec<u8>>) -> Resu
         let mut naming = Naming::read(&key, &value)?.filter(|naming| !matches!(naming, Naming::Part(_)));
         let contents = match naming.as_mut().and_then(Naming::content) {
             Some((Content::Parts { bucket, upload }, _)) => {
+                let owner = OwnerSpace::owner_of(&key).unwrap_or(keys.first);
                 let parts = upload::query::parts(view, owner, *bucket, *upload, 0, usize::MAX)?;
                 parts.into_iter().map(|part| (part.content, part.bytes)).collect()
             }

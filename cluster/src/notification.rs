@@ -19,10 +19,12 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::client::{MetadataClient, Route};
 use crate::error::Result;
-use crate::id::UserId;
+use crate::id::{OwnerKey, UserId};
 use crate::metadata::command::Change;
-use crate::metadata::notification::{self, EventRecord, NotificationTargetRecord, SettleEvents};
+use crate::metadata::membership::RangeRecord;
+use crate::metadata::notification::{self, EventCounts, EventRecord, NotificationTargetRecord, SettleEvents};
 use crate::metadata::owner_change::OwnerChange;
+use crate::metadata::spread;
 use crate::metadata::view::MetadataView;
 
 /// Maximum delay before an event is sent, if nothing else holds it up.
@@ -100,8 +102,8 @@ struct Rest {
     target: Arc<NotificationTargetRecord>,
 }
 
-/// A user and the name of a target that events of the user's buckets are sent to.
-type Place = (UserId, String);
+/// A user, the name of a target that events of the user's buckets are sent to, and the key under which they wait.
+type Place = (UserId, String, OwnerKey);
 
 /// Result of sending a page of events.
 struct PageResult {
@@ -133,7 +135,7 @@ impl NotificationSender {
                 // No user has ever had notification rules, so wait until the system group changes.
                 seen = Some(self.metadata.system_beyond(seen).await);
             }
-            match self.metadata.read(Route::System, notification::query::notified_users).await {
+            match self.metadata.read(Route::System, notified_keys).await {
                 Ok(found) => users = found,
                 Err(error) => tracing::debug!(%error, "could not read which users have notification rules"),
             }
@@ -146,19 +148,21 @@ impl NotificationSender {
         }
     }
 
-    /// Returns where events are waiting, for the users whose group this node leads.
-    async fn look(&self, users: &[UserId]) -> Vec<Place> {
-        let (mut places, mut status) = (Vec::new(), NotificationStatus::default());
-        for user in users.iter().filter(|user| self.metadata.leads(user.owner_key())) {
-            let owner = user.owner_key();
-            let read = move |view: &dyn MetadataView| notification::query::event_counts(view, owner);
-            match self.metadata.read(Route::Owner(owner), read).await {
+    /// Returns where events are waiting, in the groups that this node leads.
+    async fn look(&self, users: &[(UserId, RangeRecord)]) -> Vec<Place> {
+        let (mut places, mut status, mut led) = (Vec::new(), NotificationStatus::default(), Vec::new());
+        for (user, keys) in users {
+            let parts = self.metadata.parts(*keys).into_iter();
+            led.extend(parts.filter(|part| self.metadata.leads(part.first)).map(|part| (*user, part)));
+        }
+        for (user, part) in led {
+            match self.metadata.read(Route::Owner(part.first), move |view| counts_in(view, part)).await {
                 Ok(targets) => {
-                    for (target, counts) in targets {
+                    for (owner, target, counts) in targets {
                         status.waiting += counts.waiting;
                         status.dropped += counts.dropped;
                         if counts.waiting > 0 {
-                            places.push((*user, target));
+                            places.push((user, target, owner));
                         }
                     }
                 }
@@ -179,7 +183,7 @@ impl NotificationSender {
     /// Runs until no events are waiting, or another node leads the group.
     async fn try_to_tell_all(&self, place: &Place) -> Result<()> {
         let (mut pause, mut known_problem) = (PAUSE_MIN, String::new());
-        while self.metadata.leads(place.0.owner_key()) {
+        while self.metadata.leads(place.2) {
             let Some(told) = self.tell_page(place).await? else { break };
             let (is_stuck, problem) = (told.clocks.is_empty(), told.problem.clone());
             if !is_stuck || problem != known_problem {
@@ -197,8 +201,8 @@ impl NotificationSender {
     }
 
     /// Returns `None` if no events are waiting.
-    async fn tell_page(&self, (user, target): &Place) -> Result<Option<PageResult>> {
-        let (user, owner, name) = (*user, user.owner_key(), target.clone());
+    async fn tell_page(&self, (user, target, owner): &Place) -> Result<Option<PageResult>> {
+        let (user, owner, name) = (*user, *owner, target.clone());
         let read = move |view: &dyn MetadataView| notification::query::events(view, owner, &name, PAGE);
         let events = self.metadata.read(Route::Owner(owner), read).await?;
         if events.is_empty() {
@@ -279,10 +283,26 @@ impl NotificationSender {
         self.conducts.lock().entry(target.to_owned()).or_insert_with(new).clone()
     }
 
-    async fn settle(&self, (user, target): &Place, PageResult { clocks, problem }: PageResult) -> Result<()> {
+    async fn settle(&self, (_, target, owner): &Place, PageResult { clocks, problem }: PageResult) -> Result<()> {
         let change = OwnerChange::SettleEvents(SettleEvents { target: target.clone(), clocks, problem });
-        self.metadata.commit(Change::Owner { owner: user.owner_key(), change }).await.map(drop)
+        self.metadata.commit(Change::Owner { owner: *owner, change }).await.map(drop)
     }
+}
+
+/// Returns the users who have or had rules, with their keys.
+fn notified_keys(view: &dyn MetadataView) -> Result<Vec<(UserId, RangeRecord)>> {
+    let users = notification::query::notified_users(view)?;
+    users.into_iter().map(|user| Ok((user, spread::keys_of(view, user)?))).collect()
+}
+
+/// Returns the counts of each target under each of the keys.
+fn counts_in(view: &dyn MetadataView, keys: RangeRecord) -> Result<Vec<(OwnerKey, String, EventCounts)>> {
+    let mut all = Vec::new();
+    for owner in spread::keys_in(view, keys)? {
+        let of_key = notification::query::event_counts(view, owner)?;
+        all.extend(of_key.into_iter().map(|(target, counts)| (owner, target, counts)));
+    }
+    Ok(all)
 }
 
 impl TargetState {

@@ -30,6 +30,7 @@ use crate::id::{BucketId, OwnerKey, RequestId, UserId};
 use crate::metadata::acl::Acl;
 use crate::metadata::bucket::{self, BucketNameRecord, BucketSetting, Ownership};
 use crate::metadata::command::{Change, Command};
+use crate::metadata::membership::NodeState;
 use crate::metadata::names::DRIVE_SUFFIX;
 use crate::metadata::object::Pairs;
 use crate::metadata::outcome::{Outcome, Refusal};
@@ -58,6 +59,16 @@ pub struct NewBucket {
     pub acl: Option<Acl>,
 }
 
+/// Whether new buckets get a key of their own (docs/internals/partitions.md).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SpreadBuckets {
+    /// If the cluster has more than one disk.
+    #[default]
+    Auto,
+    Always,
+    Never,
+}
+
 impl MetadataClient {
     /// Creates a bucket, or the bucket of a drive if `name` ends in `DRIVE_SUFFIX`. Returns `BucketCreated` or the
     /// refusal. Continues if the caller is dropped.
@@ -68,7 +79,21 @@ impl MetadataClient {
     /// Like `create_bucket`, with settings.
     pub async fn create_bucket_with(&self, owner: UserId, name: String, new: NewBucket) -> Result<Outcome> {
         let client = self.clone();
-        in_own_task(async move { client.create_bucket_steps(owner, name, new).await }).await
+        let spreads = self.spreads_buckets().await;
+        in_own_task(async move { client.create_bucket_steps(owner, name, new, spreads).await }).await
+    }
+
+    async fn spreads_buckets(&self) -> bool {
+        match self.inner.spread_buckets {
+            SpreadBuckets::Auto => {
+                let placement = self.inner.proposer.placement();
+                let disks = placement.nodes.values().filter(|node| node.state != NodeState::Removed).count();
+                // Waiting for the level would hold up every creation during an upgrade.
+                disks > 1 && self.level() >= Level(3)
+            }
+            SpreadBuckets::Always => self.reaches(Level(3)).await,
+            SpreadBuckets::Never => false,
+        }
     }
 
     /// Deletes an empty bucket. Returns `Done` or the refusal. Continues if the caller is dropped.
@@ -77,9 +102,18 @@ impl MetadataClient {
         in_own_task(async move { client.delete_bucket_steps(owner, name).await }).await
     }
 
-    async fn create_bucket_steps(&self, owner: UserId, name: String, new: NewBucket) -> Result<Outcome> {
+    pub(crate) async fn create_bucket_steps(
+        &self,
+        owner: UserId,
+        name: String,
+        new: NewBucket,
+        spreads: bool,
+    ) -> Result<Outcome> {
         let (location, object_lock) = (new.location.clone(), new.object_lock);
-        let reserve = SystemChange::ReserveBucketName { name: name.clone(), owner, location, object_lock };
+        let reserve = match spreads {
+            true => SystemChange::ReserveSpreadName { name: name.clone(), owner, location, object_lock },
+            false => SystemChange::ReserveBucketName { name: name.clone(), owner, location, object_lock },
+        };
         match self.commit(Change::System(reserve)).await? {
             Outcome::BucketReserved { .. } => {}
             refused => return Ok(refused),
@@ -99,18 +133,21 @@ impl MetadataClient {
         new: &NewBucket,
         again: bool,
     ) -> Result<Outcome> {
-        let (owner, reservation) = (record.owner, record.reservation);
+        let (owner, reservation) = (record.key(), record.reservation);
         let (name_owned, location) = (name.to_owned(), record.location.clone());
-        let change = match name.ends_with(DRIVE_SUFFIX) {
-            true => OwnerChange::CreateTree { name: name_owned },
-            false if record.object_lock => OwnerChange::CreateLockedBucket { name: name_owned, location },
-            false => OwnerChange::CreateBucket { name: name_owned, location },
+        let change = match record.spread {
+            Some(bucket) => {
+                OwnerChange::CreateSpreadBucket { bucket, name: name_owned, location, object_lock: record.object_lock }
+            }
+            None if name.ends_with(DRIVE_SUFFIX) => OwnerChange::CreateTree { name: name_owned },
+            None if record.object_lock => OwnerChange::CreateLockedBucket { name: name_owned, location },
+            None => OwnerChange::CreateBucket { name: name_owned, location },
         };
         let command = Command {
             request: reservation,
             retry: again,
             time_ms: record.reserved_ms,
-            change: Change::Owner { owner: owner.owner_key(), change },
+            change: Change::Owner { owner, change },
         };
         let created = self.commit_command(command).await?;
         let created = match created {
@@ -138,13 +175,13 @@ impl MetadataClient {
 
     /// Applies settings before the name is confirmed: after a crash, the client tries again, gets the same reservation
     /// and applies them. The janitor does not know them.
-    async fn set_up(&self, owner: UserId, bucket: BucketId, new: &NewBucket) -> Result<()> {
+    async fn set_up(&self, owner: OwnerKey, bucket: BucketId, new: &NewBucket) -> Result<()> {
         let tags = (!new.tags.is_empty()).then(|| BucketSetting::Tags(new.tags.clone()));
         let ownership = (new.ownership != Ownership::Unset).then_some(BucketSetting::OwnershipControls(new.ownership));
         let acl = new.acl.clone().map(|acl| BucketSetting::Acl(Some(acl)));
         for setting in tags.into_iter().chain(ownership).chain(acl) {
             let change = OwnerChange::SetBucketSetting { bucket, setting };
-            match self.commit(Change::Owner { owner: owner.owner_key(), change }).await? {
+            match self.commit(Change::Owner { owner, change }).await? {
                 Outcome::Done => {}
                 other => return Err(Error::new(ErrorKind::Internal, format!("set up bucket {}: {other:?}", bucket.0))),
             }
@@ -167,12 +204,12 @@ impl MetadataClient {
             // The creation may have reached step 2: finish it before dropping the bucket.
             self.finish_creation(&name, &record, &NewBucket::default(), true).await?;
         }
-        let Some(bucket) = self.bucket_id(owner, &name).await? else {
+        let Some(bucket) = self.bucket_id(record.key(), &name).await? else {
             self.release(&name, record.reservation).await?;
             return Ok(Outcome::Refused(Refusal::NoSuchBucket));
         };
         self.commit(Change::System(SystemChange::MarkDropped { user: owner, bucket })).await?;
-        let change = Change::Owner { owner: owner.owner_key(), change: OwnerChange::DropBucket { bucket } };
+        let change = Change::Owner { owner: record.key(), change: OwnerChange::DropBucket { bucket } };
         match self.commit(change).await? {
             Outcome::Done => {}
             // The mark stays until the bucket is gone, because another request may drop it at the same time.
@@ -187,12 +224,12 @@ impl MetadataClient {
         let Some(record) = record.filter(|record| record.owner == owner && !record.pending) else {
             return Ok(Outcome::Refused(Refusal::NoSuchBucket));
         };
-        let Some(bucket) = self.bucket_id(owner, &name).await? else {
+        let Some(bucket) = self.bucket_id(record.key(), &name).await? else {
             // An earlier deletion stopped after step 1.
             self.release(&name, record.reservation).await?;
             return Ok(Outcome::Refused(Refusal::NoSuchBucket));
         };
-        let change = Change::Owner { owner: owner.owner_key(), change: OwnerChange::DeleteBucket { bucket } };
+        let change = Change::Owner { owner: record.key(), change: OwnerChange::DeleteBucket { bucket } };
         loop {
             match self.commit(change.clone()).await? {
                 Outcome::Done => break,
@@ -228,8 +265,8 @@ impl MetadataClient {
         self.read(Route::System, move |view| bucket::query::bucket_name(view, &name)).await
     }
 
-    pub(crate) async fn bucket_id(&self, owner: UserId, name: &str) -> Result<Option<BucketId>> {
-        let (owner, name) = (owner.owner_key(), name.to_owned());
+    async fn bucket_id(&self, owner: OwnerKey, name: &str) -> Result<Option<BucketId>> {
+        let name = name.to_owned();
         let bucket = self.read(Route::Owner(owner), move |view| bucket::query::bucket(view, owner, &name)).await?;
         Ok(bucket.map(|bucket| bucket.id))
     }
@@ -282,8 +319,8 @@ impl MetadataClient {
             }
             return Ok(());
         }
-        let owner = record.owner.owner_key();
-        match self.bucket_id(record.owner, name).await? {
+        let owner = record.key();
+        match self.bucket_id(owner, name).await? {
             None => {
                 self.release(name, record.reservation).await?;
                 tracing::info!(bucket = name, "finished the deletion of a bucket");

@@ -1,6 +1,7 @@
 //! Proposer: brings a command to the leader of its group, wherever that is.
 //! Owns: retries under the same request id, and whether a failed attempt may have been applied.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,6 +9,7 @@ use onggi_storage_engine::format::{Level, Record};
 use tokio::time::Instant;
 
 use crate::client::admission::Admission;
+use crate::client::placement::Placement;
 use crate::client::routing::Routing;
 use crate::client::wire::{ProposeAnswer, ProposeRequest};
 use crate::error::{Error, ErrorKind, Result};
@@ -46,6 +48,15 @@ impl Proposer {
 
     pub fn leads(&self, owner: OwnerKey) -> bool {
         self.leads_group(self.routing.placement.group_of(owner))
+    }
+
+    pub fn placement(&self) -> Arc<Placement> {
+        self.routing.placement.now()
+    }
+
+    /// `false`: the owner's group can decide nothing at present.
+    pub fn reaches_owner(&self, owner: OwnerKey) -> bool {
+        self.routing.reaches_majority(self.routing.placement.group_of(owner))
     }
 
     pub fn leads_group(&self, group: GroupId) -> bool {

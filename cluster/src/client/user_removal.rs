@@ -3,11 +3,12 @@
 //! Invariant: the user is disabled first, and no bucket is dropped while another one has to stay.
 
 use crate::client::bucket_steps::in_own_task;
+use crate::client::user_keys::ListBuckets;
 use crate::client::{MetadataClient, Route};
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::UserId;
+use crate::id::{OwnerKey, UserId};
 use crate::metadata::account::{self, UserRecord};
-use crate::metadata::bucket::{self, Counters};
+use crate::metadata::bucket::{self, BucketRecord, Counters};
 use crate::metadata::command::Change;
 use crate::metadata::names::DRIVE_SUFFIX;
 use crate::metadata::outcome::{Outcome, Refusal};
@@ -77,6 +78,12 @@ impl MetadataClient {
     }
 
     async fn finish_removal(&self, user: UserId) -> Result<Removal> {
+        // Without the user, nothing would find the keys of spread buckets.
+        if self.keys_of(user).await?.last != user.owner_key() {
+            for owner in self.read_keys(user, |_, owner| Ok(owner)).await? {
+                self.commit(Change::Owner { owner, change: OwnerChange::ForgetUsage }).await?;
+            }
+        }
         match self.commit(Change::System(SystemChange::DeleteUser { user })).await? {
             Outcome::Done => {}
             Outcome::Refused(refusal) => return Ok(refused(refusal)),
@@ -102,22 +109,21 @@ impl MetadataClient {
 
     /// Returns the refusal for the first bucket that cannot be deleted.
     async fn first_refusal(&self, user: UserId, with_files: bool) -> Result<Option<Removal>> {
-        let (owner, now_ms, level) = (user.owner_key(), self.now_ms(), self.level());
-        let read = move |view: &dyn MetadataView| {
-            for bucket in bucket::query::buckets(view, owner, "", None, usize::MAX)? {
-                let is_empty_drive = bucket.name.ends_with(DRIVE_SUFFIX)
-                    && bucket::query::counters(view, owner, bucket.id)? == Counters::default();
-                let refusal = match with_files || is_empty_drive {
-                    true => bucket::query::keeps_bucket(view, owner, &bucket, now_ms, level)?,
-                    false => return Ok(Some(refused(Refusal::UserOwnsBuckets))),
-                };
-                if let Some(refusal) = refusal {
-                    return Ok(Some(Removal::Refused { bucket: Some(bucket.name), refusal }));
-                }
+        let (now_ms, level) = (self.now_ms(), self.level());
+        let keeps = move |view: &dyn MetadataView, owner: OwnerKey, bucket: &BucketRecord| {
+            let is_empty_drive = bucket.name.ends_with(DRIVE_SUFFIX)
+                && bucket::query::counters(view, owner, bucket.id)? == Counters::default();
+            match with_files || is_empty_drive {
+                true => bucket::query::keeps_bucket(view, owner, bucket, now_ms, level),
+                false => Ok(Some(Refusal::UserOwnsBuckets)),
             }
-            Ok(None)
         };
-        self.read(Route::Owner(owner), read).await
+        let all = ListBuckets { prefix: String::new(), after: None, limit: usize::MAX };
+        let buckets = self.read_buckets(user, all, keeps).await?;
+        Ok(buckets.into_iter().find_map(|(bucket, refusal)| match refusal? {
+            Refusal::UserOwnsBuckets => Some(refused(Refusal::UserOwnsBuckets)),
+            refusal => Some(Removal::Refused { bucket: Some(bucket.name), refusal }),
+        }))
     }
 }
 

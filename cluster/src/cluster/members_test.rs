@@ -111,6 +111,8 @@ impl Nodes {
             node,
             newest_level: self.newest_level,
             groups: 4,
+            // These tests write under the keys of users.
+            spread_buckets: crate::SpreadBuckets::Never,
             gone_after: self.gone_after,
             raft: self.raft.clone(),
             encryption: Some(EncryptionOptions { key: DataKey::derive(&KEY.0), is_for_all: false }),

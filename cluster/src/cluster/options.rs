@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use onggi_storage_engine::format::Level;
 
+use crate::client::bucket_steps::SpreadBuckets;
 use crate::data::{Code, Device, EncryptionOptions, RepairOptions};
 use crate::error::{Error, ErrorKind, Result};
 use crate::hosts::ThisHost;
@@ -28,14 +29,17 @@ pub struct ClusterOptions {
     /// created, and splits add more. 16 are enough to spread over a handful of nodes before the first split, and few
     /// enough to cost nothing when they are idle.
     pub groups: u32,
-    /// A group with more object versions, delete markers and uploads than this is split between two users. 10 million
+    /// A group with more object versions, delete markers and uploads than this is split between two keys. 10 million
     /// take about 3 GB of metadata, which a snapshot brings to a new replica within a minute or two; a few hundred
     /// groups hold billions.
     pub group_entries_max: u64,
-    /// A group whose leader does more operations in a minute than this, for ten minutes, is split between two users.
+    /// A group whose leader does more operations in a minute than this, for `split_after`, is split between two keys.
     /// 300,000, or 5,000 a second, are a third of what one group can do on a machine with two cores
     /// (docs/performance.md).
     pub group_operations_max: u64,
+    /// An upload or a backup that ends sooner causes no split.
+    pub split_after: Duration,
+    pub spread_buckets: SpreadBuckets,
     /// Bodies up to this size are part of the command, which needs one sync and no chunk.
     pub inline_bytes_max: u32,
     /// Size of every chunk of a blob except the last one.
@@ -83,6 +87,8 @@ impl Default for ClusterOptions {
             groups: 16,
             group_entries_max: 10_000_000,
             group_operations_max: 300_000,
+            split_after: Duration::from_secs(10 * 60),
+            spread_buckets: SpreadBuckets::Auto,
             inline_bytes_max: 32 * 1024,
             chunk_bytes: 4 * 1024 * 1024,
             background_bodies_max: 64,

@@ -343,6 +343,7 @@ impl Starting {
             admission.clone(),
             options.host.clone(),
             options.proposals_in_flight_max,
+            options.spread_buckets,
         );
         let parts = Parts { node: options.node, groups, placement, metadata, peers };
         let (replicas, replica_watch) = watch::channel(Arc::new(replica_map(&parts.placement.now())));

@@ -37,7 +37,7 @@ pub(crate) async fn run(client: MetadataClient) {
             () = tokio::time::sleep(INTERVAL), if !marks.is_empty() => {}
         }
         for (user, bucket) in &marks {
-            if !client.leads(user.owner_key()) {
+            if !client.leads(user.key_of(*bucket)) {
                 continue;
             }
             if let Err(error) = client.clear_dropped(*user, *bucket).await {
@@ -57,7 +57,7 @@ impl MetadataClient {
     /// Deletes the rows of a dropped bucket. Does nothing if the bucket still exists, because it is marked just before
     /// it is dropped.
     pub(crate) async fn clear_dropped(&self, user: UserId, bucket: BucketId) -> Result<()> {
-        let owner = user.owner_key();
+        let owner = user.key_of(bucket);
         let stands = move |view: &dyn MetadataView| bucket::query::bucket_by_id(view, owner, bucket);
         if self.read(Route::Owner(owner), stands).await?.is_some() {
             return Ok(());

@@ -104,7 +104,7 @@ impl LifecycleJob {
     async fn follow(&self, marked: &mut Marked) {
         let now_ms = self.client.now_ms();
         // Another node may leave a bucket half done, so forget those that this node does not lead.
-        let is_ours = |bucket: &Bucket| self.client.leads(bucket.0.owner_key());
+        let is_ours = |bucket: &Bucket| self.client.leads(bucket.0.key_of(bucket.1));
         marked.done.retain(|bucket, (mark, day)| {
             marked.buckets.get(bucket) == Some(mark) && day.contains(&now_ms) && is_ours(bucket)
         });
@@ -131,7 +131,7 @@ impl LifecycleJob {
 
     /// Returns the length of their day.
     async fn apply_rules(&self, (user, bucket): Bucket) -> Result<u64> {
-        let owner = user.owner_key();
+        let owner = user.key_of(bucket);
         let read = move |view: &dyn MetadataView| {
             let stands = bucket::query::bucket_by_id(view, owner, bucket)?.is_some();
             Ok((stands, lifecycle::query::lifecycle(view, owner, bucket)?.unwrap_or_default()))

@@ -127,6 +127,7 @@ fn move_groups(
         load_reporter,
         entries_max: options.group_entries_max,
         operations_max: options.group_operations_max,
+        split_after: options.split_after,
     };
     tasks.spawn_resumable("auto split", auto_split.run());
     tasks.spawn_resumable("rebalancer", rebalancer.run());

@@ -5,6 +5,7 @@
 //! reported as unread, no download of it begins here.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -18,6 +19,7 @@ use crate::data::ContentStream;
 use crate::error::{ErrorKind, Result};
 use crate::id::{BlobId, NodeId, OwnerKey};
 use crate::metadata::field::{Field, Record};
+use crate::metadata::spread;
 use crate::peer::{Caller, Handler, Method, Payload, Peers};
 
 const CALL_LIMIT: Duration = Duration::from_secs(5);
@@ -128,7 +130,7 @@ impl Readers {
         ReadPin { readers: self.clone(), blobs, is_late }
     }
 
-    /// A backup reads the records of this owner now, and will copy the blobs that they refer to.
+    /// A backup reads the records of this owner and its user's further keys now, and will copy the blobs that they refer to.
     pub fn backup_begins(&self, owner: OwnerKey) {
         let (now, mut backups) = (self.0.clock.now(), self.0.backups.lock());
         backups.retain(|_, lease| now < lease.until);
@@ -137,8 +139,10 @@ impl Readers {
 
     pub fn backup_goes_on(&self, owner: OwnerKey) {
         let now = self.0.clock.now();
-        let renew = |lease: &mut Lease| lease.until = now + BACKUP_LEASE;
-        let is_renewed = self.0.backups.lock().get_mut(&owner).filter(|lease| now < lease.until).map(renew).is_some();
+        let mut is_renewed = false;
+        for (_, lease) in self.0.backups.lock().range_mut(covering(owner)).filter(|(_, lease)| now < lease.until) {
+            (lease.until, is_renewed) = (now + BACKUP_LEASE, true);
+        }
         // A load balancer may have sent its earlier requests to another node.
         if !is_renewed {
             self.backup_begins(owner);
@@ -184,8 +188,8 @@ impl Readers {
     fn here(&self, Question { blobs, are_deleted }: &Question) -> Answer {
         let (now, mut pins, backups) = (self.0.clock.now(), self.0.pins.lock(), self.0.backups.lock());
         let is_backed_up = |blob: &BlobId| {
-            let lease = backups.get(&blob.owner()).filter(|lease| now < lease.until);
-            lease.is_some_and(|lease| blob.created_ms() <= lease.state_ms + CLOCKS_APART_MS)
+            let mut leases = backups.range(covering(blob.owner())).map(|(_, lease)| lease);
+            leases.any(|lease| now < lease.until && blob.created_ms() <= lease.state_ms + CLOCKS_APART_MS)
         };
         let (read, unread): (Vec<BlobId>, Vec<BlobId>) = blobs.iter().partition(|blob| pins.counts.contains_key(blob));
         if *are_deleted {
@@ -201,6 +205,11 @@ impl Readers {
             Box::pin(ready(answer.map_err(Into::into)))
         }
     }
+}
+
+/// Returns the keys whose leases cover `owner`: that of its user is among them.
+fn covering(owner: OwnerKey) -> RangeInclusive<OwnerKey> {
+    OwnerKey(owner.0.saturating_sub(spread::KEYS_MAX))..=owner
 }
 
 impl ReadPin {

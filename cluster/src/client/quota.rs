@@ -1,0 +1,138 @@
+//! Quota over several groups: each group enforces the quota minus what the others held a moment ago
+//! (docs/internals/partitions.md).
+//! Owns: how old those numbers may be, and what counts for a group that does not answer.
+//! Invariant: while all keys of a user are in one group, a write reads nothing here.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
+use tokio::sync::OnceCell;
+use tokio::time::{Instant, timeout};
+
+use crate::client::{MetadataClient, Route};
+use crate::error::Result;
+use crate::id::OwnerKey;
+use crate::metadata::bucket::{self, quota};
+use crate::metadata::membership::RangeRecord;
+use crate::metadata::spread;
+use crate::metadata::view::MetadataView;
+
+const AGE_MAX: Duration = Duration::from_secs(1);
+/// Enough for an election.
+const READ_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// The bytes of a user in each group that has some of the user's keys. `None`: this node has never read them.
+type Shares = Vec<(RangeRecord, Option<u64>)>;
+
+/// The latest reading for each user with keys in several groups. There are no more such users than groups.
+#[derive(Default)]
+pub(super) struct Readings(Mutex<BTreeMap<OwnerKey, Arc<Reading>>>);
+
+struct Reading {
+    begun: Instant,
+    /// What was known before.
+    known: Shares,
+    /// Read by the first write that needs it, while the others wait.
+    shares: OnceCell<Shares>,
+}
+
+impl Readings {
+    fn current(&self, user_key: OwnerKey, parts: &[RangeRecord]) -> Arc<Reading> {
+        let mut readings = self.0.lock();
+        let last = readings.get(&user_key).cloned();
+        // Groups never merge, so the same number of parts means the same parts.
+        if let Some(last) = &last
+            && last.begun.elapsed() < AGE_MAX
+            && last.known.len() == parts.len()
+        {
+            return last.clone();
+        }
+        let before = last.as_ref().map(|last| last.shares.get().unwrap_or(&last.known));
+        let known = |part: RangeRecord| before?.iter().find(|(keys, _)| *keys == part)?.1;
+        let known = parts.iter().map(|part| (*part, known(*part))).collect();
+        let reading = Arc::new(Reading { begun: Instant::now(), known, shares: OnceCell::new() });
+        readings.insert(user_key, reading.clone());
+        reading
+    }
+}
+
+impl MetadataClient {
+    /// Returns the bytes that a user has under other keys than `owner`.
+    pub async fn bytes_beside(&self, user_key: OwnerKey, owner: OwnerKey, quota_bytes: u64) -> Result<u64> {
+        let window = spread::window(user_key);
+        let part = self.parts(window).into_iter().find(|part| part.contains(owner)).unwrap_or(window);
+        let in_group = move |view: &dyn MetadataView| {
+            Ok(quota::bytes_in(view, user_key, part)?.saturating_sub(bucket::query::owner_totals(view, owner)?.bytes))
+        };
+        let in_group = self.read(Route::Owner(owner), in_group).await?;
+        Ok(in_group + self.bytes_elsewhere(user_key, owner, quota_bytes).await)
+    }
+
+    /// Returns the bytes that a user has in other groups than that of `owner`.
+    pub(super) fn bytes_elsewhere(&self, user_key: OwnerKey, owner: OwnerKey, quota_bytes: u64) -> BoxFuture<'_, u64> {
+        Box::pin(async move {
+            let parts = self.parts(spread::window(user_key));
+            if parts.len() == 1 {
+                return 0;
+            }
+            let reading = self.inner.readings.current(user_key, &parts);
+            let shares = reading.shares.get_or_init(|| self.read_shares(user_key, &reading.known)).await;
+            elsewhere(shares, owner, quota_bytes)
+        })
+    }
+
+    async fn read_shares(&self, user_key: OwnerKey, known: &[(RangeRecord, Option<u64>)]) -> Shares {
+        let mut reads = Vec::new();
+        for (part, known) in known {
+            reads.push(self.read_share(user_key, *part, *known));
+        }
+        join_all(reads).await
+    }
+
+    async fn read_share(
+        &self,
+        user_key: OwnerKey,
+        part: RangeRecord,
+        known: Option<u64>,
+    ) -> (RangeRecord, Option<u64>) {
+        if !self.inner.proposer.reaches_owner(part.first) {
+            return (part, known);
+        }
+        let read = self.read(Route::Owner(part.first), move |view| quota::bytes_in(view, user_key, part));
+        match timeout(READ_TIME_MAX, read).await {
+            Ok(Ok(bytes)) => (part, Some(bytes)),
+            Ok(Err(_)) | Err(_) => (part, known),
+        }
+    }
+}
+
+/// A group that was never read counts as an equal share of the quota: 0 would lift the quota, and all of it would stop
+/// every write.
+fn elsewhere(shares: &[(RangeRecord, Option<u64>)], owner: OwnerKey, quota_bytes: u64) -> u64 {
+    let others = shares.iter().filter(|(part, _)| !part.contains(owner));
+    others.map(|(_, bytes)| bytes.unwrap_or(quota_bytes / shares.len() as u64)).fold(0, u64::saturating_add)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_group_that_does_not_answer_counts_as_last_seen_or_as_an_equal_share() {
+        let part = |first: u64, last: u64| RangeRecord { first: OwnerKey(first), last: OwnerKey(last) };
+        let (readings, user_key, parts) = (Readings::default(), OwnerKey(0), [part(0, 1), part(2, 9)]);
+        let first = readings.current(user_key, &parts);
+        assert_eq!(elsewhere(&first.known, user_key, 90), 45);
+        first.shares.set(vec![(parts[0], Some(5)), (parts[1], Some(70))]).unwrap();
+        assert!(Arc::ptr_eq(&first, &readings.current(user_key, &parts)));
+
+        tokio::time::sleep(AGE_MAX).await;
+        let second = readings.current(user_key, &parts);
+        assert_eq!((second.shares.get(), elsewhere(&second.known, user_key, 90)), (None, 70));
+        let after_split = readings.current(user_key, &[part(0, 1), part(2, 4), part(5, 9)]);
+        assert_eq!(elsewhere(&after_split.known, OwnerKey(3), 90), 5 + 30);
+    }
+}

@@ -1,0 +1,133 @@
+//! Reads over all keys of a user, which may lie in several groups (docs/internals/partitions.md).
+//! Invariant: each group is read in one state, but not at the same instant as the others.
+
+use std::sync::Arc;
+
+use crate::client::proposer::Attempts;
+use crate::client::{MetadataClient, Route};
+use crate::error::{ErrorKind, Result};
+use crate::id::{BucketId, OwnerKey, UserId};
+use crate::metadata::bucket::{self, BucketRecord};
+use crate::metadata::membership::RangeRecord;
+use crate::metadata::spread;
+use crate::metadata::view::MetadataView;
+
+/// The first `limit` buckets whose name begins with `prefix` and is greater than `after`.
+#[derive(Clone, Debug)]
+pub struct ListBuckets {
+    pub prefix: String,
+    pub after: Option<String>,
+    pub limit: usize,
+}
+
+impl MetadataClient {
+    /// Returns the user's bucket of this name, and its key.
+    pub async fn find_bucket(&self, user: UserId, name: &str) -> Result<Option<(OwnerKey, BucketRecord)>> {
+        let (named, name) = (name.to_owned(), name.to_owned());
+        let owner = self.read(Route::System, move |view| bucket::query::key_of_name(view, user, &named)).await?;
+        let found = self.read(Route::Owner(owner), move |view| bucket::query::bucket(view, owner, &name)).await?;
+        Ok(found.map(|bucket| (owner, bucket)))
+    }
+
+    /// Returns buckets of a user by name, each with what `query` finds in it.
+    pub async fn read_buckets<T, Q>(&self, user: UserId, list: ListBuckets, query: Q) -> Result<Vec<(BucketRecord, T)>>
+    where
+        T: Send + 'static,
+        Q: Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> Result<T> + Send + Sync + 'static,
+    {
+        let (owner, query) = (user.owner_key(), Arc::new(query));
+        let (ListBuckets { prefix, after, limit }, of_bucket) = (list.clone(), query.clone());
+        let under_user = move |view: &dyn MetadataView| {
+            let mut found = Vec::new();
+            for bucket in bucket::query::buckets(view, owner, &prefix, after.as_deref(), limit)? {
+                let more = of_bucket(view, owner, &bucket)?;
+                found.push((bucket, more));
+            }
+            Ok(found)
+        };
+        let mut found = self.read(Route::Owner(owner), under_user).await?;
+        let named = move |view: &dyn MetadataView| spread::buckets(view, user, &list.prefix, list.after.as_deref());
+        let (named, enough) = (self.read(Route::System, named).await?, found.len().saturating_add(limit));
+        // A name may outlast its bucket, so one page of names may be too few.
+        for page in named.chunks(limit.max(1)) {
+            let mut page: Vec<BucketId> = page.to_vec();
+            page.sort_unstable();
+            let keys = RangeRecord { first: user.key_of(page[0]), last: user.key_of(page[page.len() - 1]) };
+            let of_bucket = query.clone();
+            let in_group = move |view: &dyn MetadataView, part: RangeRecord| {
+                let mut found = Vec::new();
+                for id in page.iter().filter(|id| part.contains(user.key_of(**id))) {
+                    let owner = user.key_of(*id);
+                    let Some(bucket) = bucket::query::bucket_by_id(view, owner, *id)? else { continue };
+                    let more = of_bucket(view, owner, &bucket)?;
+                    found.push((bucket, more));
+                }
+                Ok(found)
+            };
+            found.extend(self.read_parts(keys, in_group).await?);
+            if found.len() >= enough {
+                break;
+            }
+        }
+        found.sort_by(|(one, _), (other, _)| one.name.cmp(&other.name));
+        found.truncate(limit);
+        Ok(found)
+    }
+
+    /// Runs `query` for the user's own key, and for each other key of the user that has any record.
+    pub async fn read_keys<T, Q>(&self, user: UserId, query: Q) -> Result<Vec<T>>
+    where
+        T: Send + 'static,
+        Q: Fn(&dyn MetadataView, OwnerKey) -> Result<T> + Send + Sync + 'static,
+    {
+        let keys = self.keys_of(user).await?;
+        let in_group = move |view: &dyn MetadataView, part: RangeRecord| {
+            let mut owners = spread::keys_in(view, part)?;
+            if part.first == keys.first && owners.first() != Some(&keys.first) {
+                owners.insert(0, keys.first);
+            }
+            owners.into_iter().map(|owner| query(view, owner)).collect::<Result<Vec<T>>>()
+        };
+        self.read_parts(keys, in_group).await
+    }
+
+    pub(crate) async fn keys_of(&self, user: UserId) -> Result<RangeRecord> {
+        self.read(Route::System, move |view| spread::keys_of(view, user)).await
+    }
+
+    /// Divides `keys` by their groups, as far as this node knows them.
+    pub(crate) fn parts(&self, keys: RangeRecord) -> Vec<RangeRecord> {
+        self.inner.proposer.placement().map.parts(keys)
+    }
+
+    /// Returns the first of `parts`.
+    pub(crate) fn first_part(&self, keys: RangeRecord) -> RangeRecord {
+        self.inner.proposer.placement().map.first_part(keys)
+    }
+
+    /// Runs `query` in each group that has some of `keys`, for that part.
+    async fn read_parts<T, Q>(&self, mut keys: RangeRecord, query: Q) -> Result<Vec<T>>
+    where
+        T: Send + 'static,
+        Q: Fn(&dyn MetadataView, RangeRecord) -> Result<Vec<T>> + Send + Sync + 'static,
+    {
+        let (query, mut found, mut attempts) = (Arc::new(query), Vec::new(), Attempts::new());
+        loop {
+            let (part, query) = (self.first_part(keys), query.clone());
+            let error = match self.read(Route::Owner(part.first), move |view| query(view, part)).await {
+                Ok(more) => {
+                    found.extend(more);
+                    let Some(rest) = keys.after(part.last) else { return Ok(found) };
+                    keys = rest;
+                    continue;
+                }
+                Err(error) => error,
+            };
+            // After a split that this node has not heard of, the group refuses a part of the keys.
+            let may_be_split = error.kind() == ErrorKind::Unavailable && part.first < part.last;
+            if !may_be_split || !attempts.next(self.inner.proposer.reaches_owner(part.first)).await {
+                return Err(error);
+            }
+        }
+    }
+}
