@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use onggi_cluster::Result;
 use onggi_cluster::client::{MetadataClient, Route};
-use onggi_metadata::bucket;
 use onggi_metadata::id::{BucketId, OwnerKey, VersionId};
 use onggi_metadata::object::alias::VersionAlias;
 use onggi_metadata::object::query::{ListVersions, ListedVersion, VersionPage, VersionsAfter};
@@ -86,13 +85,13 @@ impl RegionComparison {
     }
 
     async fn remote_versions(&self, compared: &Compared, after: Option<NamedVersion>) -> Result<ComparedVersions> {
-        let (owner, destination) = (compared.owner, &compared.destination.1);
+        let destination = &compared.destination.1;
         if destination.region.is_empty() {
-            let name = destination.bucket.clone();
-            let read = move |view: &dyn MetadataView| match bucket::query::bucket(view, owner, &name)? {
-                Some(bucket) => standing(view, owner, bucket.id, after.clone()),
-                None => Ok(ComparedVersions { versions: Vec::new(), more: false }),
+            let user = compared.bucket.user(compared.owner);
+            let Some((owner, bucket)) = self.metadata.find_bucket(user, &destination.bucket).await? else {
+                return Ok(ComparedVersions { versions: Vec::new(), more: false });
             };
+            let read = move |view: &dyn MetadataView| standing(view, owner, bucket.id, after.clone());
             return self.metadata.read(Route::Owner(owner), read).await;
         }
         let target = Target { owner: compared.owner_name.clone(), bucket: destination.bucket.clone() };

@@ -15,7 +15,7 @@ use onggi_cluster::data::{BlobWriter, ContentStream, DataClient, DataKey};
 use onggi_cluster::key_ring::{KeyChoice, KeyRing};
 use onggi_cluster::{Error, ErrorKind, Result};
 use onggi_metadata::account;
-use onggi_metadata::bucket::{self, Versioning};
+use onggi_metadata::bucket::Versioning;
 use onggi_metadata::command::Change;
 use onggi_metadata::id::{BucketId, OwnerKey, UploadId, UserId, VersionId};
 use onggi_metadata::named_key::SealedKey;
@@ -32,7 +32,7 @@ use onggi_storage_engine::format::{Level, Record};
 
 use crate::comparison::{NamedVersion, standing};
 use crate::drive::{DriveReceiver, NameRules};
-use crate::link::{RegionAnswers, RegionMethod};
+use crate::link::{RegionAnswers, RegionCall, RegionLink, RegionMethod};
 use crate::message::{
     CompareUsers, CompareVersions, ComparedVersions, FindVersions, FinishVersion, MatchBucket, OfferVersion,
     PieceStored, PutPiece, PutUsers, PutVersions, SentVersion, Target, VersionOffered, VersionsFound, VersionsPut,
@@ -47,17 +47,34 @@ const PIECES_MAX: usize = 10_000;
 /// Cheap to clone.
 #[derive(Clone)]
 pub struct RegionReceiver {
-    metadata: MetadataClient,
-    data: DataClient,
-    keys: KeyRing,
+    versions: VersionReceiver,
     mirror: MirrorReceiver,
     drives: DriveReceiver,
+}
+
+/// Answers the calls about versions. As a link, it takes versions from a bucket of this cluster with another key.
+#[derive(Clone)]
+pub(crate) struct VersionReceiver {
+    pub metadata: MetadataClient,
+    pub data: DataClient,
+    pub keys: KeyRing,
+    pub protection: Protection,
+}
+
+/// How the bytes of new versions are encrypted.
+#[derive(Clone, PartialEq)]
+pub(crate) enum Protection {
+    /// Under the named key of the destination, or else under the cluster's key.
+    OfBucket,
+    Plain,
+    Cluster,
+    Named(KeyChoice),
 }
 
 /// A bucket here that accepts versions of the other region.
 struct Place {
     user: UserId,
-    /// The named key that the bucket has for new objects.
+    /// The named key for new versions.
     key: Option<KeyChoice>,
     owner: OwnerKey,
     bucket: BucketId,
@@ -89,21 +106,18 @@ impl RegionReceiver {
     ) -> Self {
         let mirror = MirrorReceiver::new(metadata.clone(), secrets, translate_policy);
         let drives = DriveReceiver::new(metadata.clone(), data.clone(), names);
-        Self { metadata, data, keys, mirror, drives }
+        Self { versions: VersionReceiver { metadata, data, keys, protection: Protection::OfBucket }, mirror, drives }
     }
 
     /// `NotFound` and `Conflict`: the target accepts nothing until somebody changes that here.
     pub async fn answer(&self, region: &str, method: RegionMethod, head: Bytes, body: ContentStream) -> Result<Bytes> {
         Ok(match method {
-            RegionMethod::PutVersions => self.put_versions(PutVersions::from_bytes(&head)?).await?.to_bytes(),
-            RegionMethod::OfferVersion => self.offer_version(OfferVersion::from_bytes(&head)?).await?.to_bytes(),
-            RegionMethod::PutPiece => self.put_piece(PutPiece::from_bytes(&head)?, body).await?.to_bytes(),
-            RegionMethod::FinishVersion => {
-                self.finish_version(FinishVersion::from_bytes(&head)?).await?;
-                Bytes::new()
-            }
-            RegionMethod::CompareVersions => self.compare(CompareVersions::from_bytes(&head)?).await?.to_bytes(),
-            RegionMethod::FindVersions => self.find(FindVersions::from_bytes(&head)?).await?.to_bytes(),
+            RegionMethod::PutVersions
+            | RegionMethod::OfferVersion
+            | RegionMethod::PutPiece
+            | RegionMethod::FinishVersion
+            | RegionMethod::CompareVersions
+            | RegionMethod::FindVersions => self.versions.answer(method, head, body).await?,
             RegionMethod::CompareUsers => {
                 self.mirror.compare_users(region, CompareUsers::from_bytes(&head)?).await?.to_bytes()
             }
@@ -125,6 +139,33 @@ impl RegionReceiver {
             RegionMethod::ReadDrive => self.drives.read(region, Record::from_bytes(&head)?).await?,
         })
     }
+}
+
+impl RegionLink for VersionReceiver {
+    fn call(&self, _region: &str, call: RegionCall) -> BoxFuture<'static, Result<Bytes>> {
+        let (receiver, RegionCall { method, head, body }) = (self.clone(), call);
+        let body: ContentStream = body.map_or_else(|| Box::pin(stream::empty()) as _, |body| body.pieces);
+        Box::pin(async move { receiver.answer(method, head, body).await })
+    }
+}
+
+impl VersionReceiver {
+    async fn answer(&self, method: RegionMethod, head: Bytes, body: ContentStream) -> Result<Bytes> {
+        Ok(match method {
+            RegionMethod::PutVersions => self.put_versions(PutVersions::from_bytes(&head)?).await?.to_bytes(),
+            RegionMethod::OfferVersion => self.offer_version(OfferVersion::from_bytes(&head)?).await?.to_bytes(),
+            RegionMethod::PutPiece => self.put_piece(PutPiece::from_bytes(&head)?, body).await?.to_bytes(),
+            RegionMethod::FinishVersion => {
+                self.finish_version(FinishVersion::from_bytes(&head)?).await?;
+                Bytes::new()
+            }
+            RegionMethod::CompareVersions => self.compare(CompareVersions::from_bytes(&head)?).await?.to_bytes(),
+            RegionMethod::FindVersions => self.find(FindVersions::from_bytes(&head)?).await?.to_bytes(),
+            other => {
+                return Err(Error::new(ErrorKind::Internal, format!("{} is no call about versions", other.name())));
+            }
+        })
+    }
 
     /// Finds the target by the name of the source's owner, as the other region states it. The bucket must have
     /// versioning, so the region can add versions but not remove any.
@@ -134,15 +175,17 @@ impl RegionReceiver {
         let missing = |what: String| Error::new(ErrorKind::NotFound, what);
         let user = user.filter(|user| user.enabled);
         let user = user.ok_or_else(|| missing(format!("there is no user {} here, or it is disabled", target.owner)))?;
-        let (owner, name) = (user.id.owner_key(), target.bucket.clone());
-        let bucket =
-            self.metadata.read(Route::Owner(owner), move |view| bucket::query::bucket(view, owner, &name)).await?;
-        let bucket =
+        let bucket = self.metadata.find_bucket(user.id, &target.bucket).await?;
+        let (owner, bucket) =
             bucket.ok_or_else(|| missing(format!("user {} has no bucket {} here", target.owner, target.bucket)))?;
         if bucket.versioning != Versioning::Enabled {
             return Err(Error::new(ErrorKind::Conflict, format!("bucket {} has no versioning here", target.bucket)));
         }
-        let key = bucket.encryption.named_key().map(KeyChoice::new);
+        let key = match &self.protection {
+            Protection::OfBucket => bucket.encryption.named_key().map(KeyChoice::new),
+            Protection::Named(choice) => Some(choice.clone()),
+            Protection::Plain | Protection::Cluster => None,
+        };
         Ok(Place { user: user.id, key, owner, bucket: bucket.id, quota_bytes: user.quota_bytes })
     }
 
@@ -216,6 +259,7 @@ impl RegionReceiver {
     fn writer(&self, place: &Place, key: Option<DataKey>) -> Result<BlobWriter> {
         match key {
             Some(key) => Ok(self.data.blob_writer_with(place.owner, key)),
+            None if self.protection == Protection::Plain => Ok(self.data.blob_writer(place.owner, false)),
             None => self.data.replica_writer(place.owner),
         }
     }

@@ -122,7 +122,7 @@ impl RegionSender {
 
     async fn look_up(&self) -> Result<Arc<BucketList>> {
         let metadata = self.metadata.clone();
-        let read = move |view: &dyn MetadataView| BucketList::read(view, |user| metadata.leads(user.owner_key()));
+        let read = move |view: &dyn MetadataView| BucketList::read(view, |owner| metadata.leads(owner));
         let bucket_list = Arc::new(self.metadata.read(Route::System, read).await?);
         *self.bucket_list.lock() = bucket_list.clone();
         Ok(bucket_list)

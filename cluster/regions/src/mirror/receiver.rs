@@ -10,7 +10,6 @@ use futures::{StreamExt, TryStreamExt, stream};
 use onggi_cluster::client::{MetadataClient, Route};
 use onggi_cluster::{Error, ErrorKind, Result};
 use onggi_metadata::account::{self, AccessKeyRecord};
-use onggi_metadata::bucket;
 use onggi_metadata::command::Change;
 use onggi_metadata::id::{BucketId, ClusterId, UserId};
 use onggi_metadata::key::BucketSpace;
@@ -147,7 +146,7 @@ impl MirrorReceiver {
     }
 
     async fn set(&self, user: UserId, bucket: BucketId, settings: MirroredSettings) -> Result<()> {
-        let (owner, digest) = (user.owner_key(), crate::mirror::account::digest(&settings));
+        let (owner, digest) = (user.key_of(bucket), crate::mirror::account::digest(&settings));
         let read = move |view: &dyn MetadataView| record(view, &BucketSpace::new(owner, bucket).mirrored());
         let told: Option<MirroredBucketRecord> = self.metadata.read(Route::Owner(owner), read).await?;
         if told.is_some_and(|told| told.digest == digest) {
@@ -168,9 +167,7 @@ impl MirrorReceiver {
     }
 
     async fn bucket(&self, user: UserId, name: String, location: String) -> Result<BucketId> {
-        let (owner, sought) = (user.owner_key(), name.clone());
-        let read = self.metadata.read(Route::Owner(owner), move |view| bucket::query::bucket(view, owner, &sought));
-        if let Some(standing) = read.await? {
+        if let Some((_, standing)) = self.metadata.find_bucket(user, &name).await? {
             return Ok(standing.id);
         }
         match self.metadata.create_bucket(user, name.clone(), location).await? {

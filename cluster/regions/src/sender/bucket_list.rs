@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use onggi_cluster::Result;
 use onggi_metadata::account;
-use onggi_metadata::id::UserId;
+use onggi_metadata::id::{OwnerKey, UserId};
 use onggi_metadata::region::{self, MirrorDigest, MirroredSettings};
 use onggi_metadata::replication::{self, Destination};
 use onggi_metadata::view::MetadataView;
@@ -35,10 +35,12 @@ pub struct Owner {
 }
 
 impl BucketList {
-    /// Reads the buckets whose owner's group this node leads.
-    pub fn read(view: &dyn MetadataView, leads: impl Fn(UserId) -> bool) -> Result<Self> {
-        let buckets: HashSet<Bucket> =
-            replication::query::replicated_buckets(view)?.into_iter().filter(|(user, _)| leads(*user)).collect();
+    /// Reads the buckets whose group this node leads.
+    pub fn read(view: &dyn MetadataView, leads: impl Fn(OwnerKey) -> bool) -> Result<Self> {
+        let buckets: HashSet<Bucket> = replication::query::replicated_buckets(view)?
+            .into_iter()
+            .filter(|(user, bucket)| leads(user.key_of(*bucket)))
+            .collect();
         let told: HashMap<String, u64> = region::query::told_regions(view)?
             .into_iter()
             .map(|(region, accounts)| (region, accounts.agreement))

@@ -10,10 +10,10 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
-use onggi_cluster::client::Route;
 use onggi_cluster::data::ContentStream;
+use onggi_cluster::key_ring::KeyChoice;
 use onggi_cluster::{Error, ErrorKind, Result};
-use onggi_metadata::bucket::{self, DefaultKey};
+use onggi_metadata::bucket::DefaultKey;
 use onggi_metadata::command::Change;
 use onggi_metadata::id::{BucketId, OwnerKey};
 use onggi_metadata::object::{Checksum, Content};
@@ -29,6 +29,7 @@ use crate::link::{RegionBody, RegionCall, RegionMethod};
 use crate::message::{
     FinishVersion, OfferVersion, PieceStored, PutPiece, PutVersions, SentVersion, Target, VersionOffered, VersionsPut,
 };
+use crate::receiver::{Protection, VersionReceiver};
 use crate::sender::RegionSender;
 use crate::sender::rows::TURN;
 use crate::sender::tasks::run_concurrently;
@@ -71,6 +72,10 @@ pub enum DeliveryResult {
 
 type DeliveryResults = Vec<(u64, DeliveryResult)>;
 
+fn is_refused(results: &[(u64, DeliveryResult)]) -> bool {
+    results.iter().any(|(_, result)| matches!(result, DeliveryResult::Refused(_)))
+}
+
 impl Delivery<'_> {
     /// Versions without a result were not tried, or their result is unknown. They stay in the outbox.
     pub async fn deliver(&self, sources: Vec<(u64, Source)>) -> DeliveryResults {
@@ -82,10 +87,7 @@ impl Delivery<'_> {
             true => (self.copies(sources).await, COPIES_AT_ONCE_MAX),
             false => (self.calls(sources), CALLS_AT_ONCE_MAX),
         };
-        let is_refused = |outcomes: &DeliveryResults| {
-            outcomes.iter().any(|(_, outcome)| matches!(outcome, DeliveryResult::Refused(_)))
-        };
-        let outcomes: Vec<DeliveryResults> = run_concurrently(calls, at_once, is_refused).await;
+        let outcomes: Vec<DeliveryResults> = run_concurrently(calls, at_once, |results| is_refused(results)).await;
         let found = found.into_iter().map(|clock| (clock, DeliveryResult::Delivered));
         let mut results: DeliveryResults = outcomes.into_iter().flatten().chain(found).collect();
         for batch in results.chunks_mut(BATCH_VERSIONS_MAX) {
@@ -120,18 +122,19 @@ impl Delivery<'_> {
         }
     }
 
-    /// A copy within the cluster refers to the same bytes. If they are plain and the destination encrypts, they are
+    /// A copy under the same owner key refers to the same bytes. If they are plain and the destination encrypts, they are
     /// written again, as in another region.
     async fn copies(&self, sources: Vec<(u64, Source)>) -> Vec<BoxFuture<'_, DeliveryResults>> {
-        let (owner, name) = (self.owner, self.destination.bucket.clone());
-        let read =
-            self.sender.metadata.read(Route::Owner(owner), move |view| bucket::query::bucket(view, owner, &name)).await;
+        let read = self.sender.metadata.find_bucket(self.source.user(self.owner), &self.destination.bucket).await;
         let refusal = match read {
-            Ok(Some(bucket)) => {
+            Ok(Some((owner, bucket))) => {
                 let copy = |(clock, source)| async move { vec![(clock, self.copy(bucket.id, source).await)] }.boxed();
                 let encrypts = bucket.encryption.default_key != DefaultKey::None;
                 let (plain, shared): (Vec<_>, Vec<_>) =
                     sources.into_iter().partition(|(_, source)| encrypts && is_plain(source));
+                if owner != self.owner {
+                    return self.calls(plain).into_iter().chain(self.rewrites(shared)).collect();
+                }
                 return self.calls(plain).into_iter().chain(shared.into_iter().map(copy)).collect();
             }
             Ok(None) => format!("there is no bucket {}", self.destination.bucket),
@@ -141,6 +144,29 @@ impl Delivery<'_> {
         first
             .map(|(clock, _)| futures::future::ready(vec![(clock, DeliveryResult::Refused(refusal.clone()))]).boxed())
             .collect()
+    }
+
+    /// References never cross owner keys, so the bytes are written again, and encrypted like their source.
+    fn rewrites(&self, sources: Vec<(u64, Source)>) -> Vec<BoxFuture<'_, DeliveryResults>> {
+        let mut alike: Vec<(Protection, Vec<(u64, Source)>)> = Vec::new();
+        for (clock, source) in sources {
+            let protection = protection_of(&source);
+            match alike.iter_mut().find(|(known, _)| *known == protection) {
+                Some((_, sources)) => sources.push((clock, source)),
+                None => alike.push((protection, vec![(clock, source)])),
+            }
+        }
+        alike.into_iter().map(|(protection, sources)| self.rewrite(protection, sources).boxed()).collect()
+    }
+
+    async fn rewrite(&self, protection: Protection, sources: Vec<(u64, Source)>) -> DeliveryResults {
+        let RegionSender { metadata, data, keys, .. } = self.sender.clone();
+        let link = Arc::new(VersionReceiver { metadata, data, keys, protection });
+        let sender = RegionSender { link, ..self.sender.clone() };
+        let delivery = Delivery { sender: &sender, ..*self };
+        let outcomes =
+            run_concurrently(delivery.calls(sources), CALLS_AT_ONCE_MAX, |results| is_refused(results)).await;
+        outcomes.into_iter().flatten().collect()
     }
 
     async fn copy(&self, bucket: BucketId, source: Source) -> DeliveryResult {
@@ -260,6 +286,16 @@ impl Delivery<'_> {
             Ok(key) => self.sender.data.read_with(Some(&key), content, bytes, range),
             Err(fault) => Box::pin(futures::stream::iter([Err(fault.into_error(ErrorKind::NotFound))])),
         }
+    }
+}
+
+fn protection_of(source: &Source) -> Protection {
+    let Source::Version(version) = source else { return Protection::Plain };
+    let is_encrypted = version.content.is_encrypted() || version.parts.iter().any(|part| part.content.is_encrypted());
+    match &version.sealed_key {
+        Some(sealed_key) => Protection::Named(KeyChoice::of(sealed_key)),
+        None if is_encrypted => Protection::Cluster,
+        None => Protection::Plain,
     }
 }
 

@@ -220,7 +220,7 @@ impl Recipient<'_> {
     }
 
     fn owner(&self) -> OwnerKey {
-        self.place.0.0.owner_key()
+        self.place.0.0.key_of(self.place.0.1)
     }
 
     async fn commit(&self, change: OwnerChange) -> Result<Outcome> {
