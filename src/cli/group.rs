@@ -16,12 +16,15 @@ const LOOKS_MAX: usize = 150;
 pub enum GroupCommand {
     /// List all groups with their nodes, users and size
     List,
-    /// Split a group in two while it is in use; users from the middle on, or from --at on, move to the new group
+    /// Split a group in two while it is in use; users and buckets from the middle on, or from --at on, move to the new group
     Split {
         id: u32,
         /// First user of the new group
         #[arg(long, value_name = "USER")]
         at: Option<String>,
+        /// First bucket of the new group
+        #[arg(long, value_name = "BUCKET", conflicts_with_all = ["at", "by"])]
+        at_bucket: Option<String>,
         /// Measure by which the middle is found [default: size]
         #[arg(long, value_name = "WHAT", conflicts_with = "at")]
         by: Option<SplitBy>,
@@ -31,8 +34,9 @@ pub enum GroupCommand {
 pub async fn run(client: &AdminClient, command: GroupCommand, json: bool) -> Result<()> {
     match command {
         GroupCommand::List => print_groups(client.get("/groups").await?, json),
-        GroupCommand::Split { id, at, by } => {
-            let split: GroupSplit = client.post(&format!("/groups/{id}/split"), &SplitGroup { at, by }).await?;
+        GroupCommand::Split { id, at, at_bucket, by } => {
+            let split: GroupSplit =
+                client.post(&format!("/groups/{id}/split"), &SplitGroup { at, at_bucket, by }).await?;
             wait(client, &split).await?;
             match json {
                 true => output::print_json(&split),
@@ -62,10 +66,8 @@ fn print_groups(groups: OwnersGroups, json: bool) -> Result<()> {
         return output::print_json(&groups);
     }
     let rows: Vec<_> = groups.groups.iter().map(row).collect();
-    print!(
-        "{}",
-        output::table(&["GROUP", "FROM", "TO", "NODES", "LEADER", "USERS", "OBJECTS", "BYTES", "OPS/MIN"], &rows)
-    );
+    let heads = ["GROUP", "FROM", "TO", "NODES", "LEADER", "USERS", "OBJECTS", "BYTES", "OPS/MIN", "SPREAD BUCKETS"];
+    print!("{}", output::table(&heads, &rows));
     Ok(())
 }
 
@@ -90,5 +92,10 @@ fn row(group: &OwnersGroup) -> Vec<String> {
         known(group.objects),
         group.bytes.map_or("?".to_owned(), output::bytes),
         known(group.operations),
+        match group.spread_buckets.as_slice() {
+            [] => "-".to_owned(),
+            [first, _, _, .., last] => format!("{first} … {last}"),
+            few => few.join(","),
+        },
     ]
 }

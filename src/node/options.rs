@@ -108,6 +108,8 @@ pub fn cluster(config: &Config, identity: &NodeIdentity, host: ThisHost, data_ke
         groups: config.cluster.groups.get(),
         group_entries_max: config.cluster.group_entries_max.get().into(),
         group_operations_max: config.cluster.group_operations_max.get().into(),
+        split_after: config.cluster.split_after,
+        spread_buckets: config.cluster.spread_buckets,
         inline_bytes_max: bytes(config.storage.inline_bytes_max),
         chunk_bytes: bytes(config.storage.chunk_bytes),
         code: config.storage.code,

@@ -9,10 +9,12 @@ pub mod notifications;
 pub mod read_events;
 
 use bytes::Bytes;
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use onggi_base::observability::recent;
 use onggi_cluster::client::bucket_steps::NewBucket;
+use onggi_cluster::client::user_keys::ListBuckets;
 use onggi_cluster::id::{OwnerKey, UserId};
 use onggi_cluster::metadata::bucket::{self, BucketRecord, BucketSetting, Counters, Ownership, PublicAccessBlock};
 use onggi_cluster::metadata::object::Pairs;
@@ -114,8 +116,8 @@ impl BucketService {
 
     /// Limits the size of a bucket of any user; `None` removes the limit. For operators.
     pub async fn set_quota(&self, name: &BucketName, quota_bytes: Option<u64>) -> Result<()> {
-        let owner = self.owner(name).await?.owner_key();
-        let bucket = self.metadata.read_bucket_of(owner, name, |_, _, _| Ok(())).await?.bucket.id;
+        let in_bucket = self.metadata.read_bucket_of(self.owner(name).await?, name, |_, _, _| Ok(())).await?;
+        let (owner, bucket) = (in_bucket.owner, in_bucket.bucket.id);
         let setting = BucketSetting::Quota(quota_bytes);
         self.metadata.require_level(setting.needed_level()).await?;
         self.metadata.commit(owner, OwnerChange::SetBucketSetting { bucket, setting }).await.map(drop)
@@ -126,19 +128,31 @@ impl BucketService {
         Ok(existing.owner)
     }
 
+    /// Returns the key under which a bucket of any user lies. For operators.
+    pub async fn key(&self, name: &BucketName) -> Result<OwnerKey> {
+        Ok(self.metadata.bucket_name(name).await?.ok_or(Error::Refused(Refusal::NoSuchBucket))?.key())
+    }
+
+    /// Returns the names of all spread buckets by their keys, as far as this node knows them. For operators.
+    pub async fn spread(&self) -> Result<BTreeMap<OwnerKey, String>> {
+        let read = self.metadata.read_system_as_known_here(|view| bucket::query::bucket_names(view, None, usize::MAX));
+        let names = read.await?.into_iter().filter(|(_, named)| named.spread.is_some());
+        Ok(names.map(|(name, named)| (named.key(), name)).collect())
+    }
+
     pub async fn get(&self, principal: &Principal, name: &BucketName) -> Result<BucketRecord> {
         Ok(self.get_with_owner(principal, name).await?.1)
     }
 
     /// Returns the CORS settings for a preflight request, which has no principal.
     pub async fn cors_for_preflight(&self, name: &BucketName) -> Result<Bytes> {
-        let owner = self.owner(name).await?.owner_key();
+        let owner = self.owner(name).await?;
         Ok(self.metadata.read_bucket_of(owner, name, |_, _, _| Ok(())).await?.bucket.cors)
     }
 
     /// Returns the settings of a website for requests without a principal.
     pub async fn website(&self, name: &BucketName) -> Result<Bytes> {
-        let owner = self.owner(name).await?.owner_key();
+        let owner = self.owner(name).await?;
         Ok(self.metadata.read_bucket_of(owner, name, |_, _, _| Ok(())).await?.bucket.website)
     }
 
@@ -150,11 +164,9 @@ impl BucketService {
         after: Option<String>,
         limit: usize,
     ) -> Result<BucketPage> {
-        let (owner, prefix) = (principal.owner_key(), prefix.to_owned());
-        let mut buckets = self
-            .metadata
-            .read_owner(owner, move |view| bucket::query::buckets(view, owner, &prefix, after.as_deref(), limit + 1))
-            .await?;
+        let list = ListBuckets { prefix: prefix.to_owned(), after, limit: limit + 1 };
+        let found = self.metadata.read_buckets(principal.user, list, |_, _, _| Ok(())).await?;
+        let mut buckets: Vec<BucketRecord> = found.into_iter().map(|(bucket, ())| bucket).collect();
         let is_truncated = buckets.len() > limit;
         buckets.truncate(limit);
         Ok(BucketPage { buckets, is_truncated })
@@ -163,22 +175,17 @@ impl BucketService {
     /// Returns all buckets of the caller with what is in them.
     pub async fn summaries(&self, principal: &Principal) -> Result<Vec<BucketSummary>> {
         admission::authorize(principal, principal.user)?;
-        let owner = principal.owner_key();
         let mut summaries: Vec<BucketSummary> = Vec::new();
         loop {
             let after = summaries.last().map(|last| last.bucket.name.clone());
-            let page = self.metadata.read_owner(owner, move |view| {
-                let buckets = bucket::query::buckets(view, owner, "", after.as_deref(), SUMMARIES_PAGE)?;
-                let with_content = buckets.into_iter().map(|bucket| {
-                    let counters = bucket::query::counters(view, owner, bucket.id)?;
-                    let access = bucket::query::bucket_policy(view, owner, bucket.id)?.unwrap_or_default();
-                    Ok((bucket, counters, access))
-                });
-                with_content.collect::<onggi_cluster::Result<Vec<_>>>()
+            let list = ListBuckets { prefix: String::new(), after, limit: SUMMARIES_PAGE };
+            let page = self.metadata.read_buckets(principal.user, list, |view, owner, bucket| {
+                let counters = bucket::query::counters(view, owner, bucket.id)?;
+                Ok((counters, bucket::query::bucket_policy(view, owner, bucket.id)?.unwrap_or_default()))
             });
             let page = page.await?;
             let is_last = page.len() < SUMMARIES_PAGE;
-            summaries.extend(page.into_iter().map(|(bucket, counters, access)| {
+            summaries.extend(page.into_iter().map(|(bucket, (counters, access))| {
                 let is_public = admission::is_public(principal.user, &bucket, access);
                 BucketSummary { bucket, counters, is_public }
             }));
@@ -191,8 +198,10 @@ impl BucketService {
     /// Returns the bytes of the caller's buckets on each of the last `days`.
     pub async fn usage(&self, principal: &Principal, days: u64) -> Result<History> {
         admission::authorize(principal, principal.user)?;
-        let (owner, now_ms) = (principal.owner_key(), recent::unix_ms(SystemTime::now()));
-        self.metadata.read_owner(owner, move |view| usage::history(view, owner, now_ms, days)).await
+        let now_ms = recent::unix_ms(SystemTime::now());
+        let read =
+            self.metadata.read_keys(principal.user, move |view, owner| usage::history(view, owner, now_ms, days));
+        Ok(History::sum(read.await?))
     }
 
     pub async fn counters(&self, principal: &Principal, name: &BucketName) -> Result<Counters> {

@@ -2,8 +2,12 @@
 //! one step, reads consistent snapshots, and commits changes.
 //! Invariant: no service reaches an owner's records without passing `authorize` here.
 
+use std::sync::Arc;
+use std::time::Instant;
+
 use futures::future::BoxFuture;
 use onggi_cluster::client::bucket_steps::NewBucket;
+use onggi_cluster::client::user_keys::ListBuckets;
 use onggi_cluster::client::user_removal::Removal;
 use onggi_cluster::id::{OwnerKey, UserId};
 use onggi_cluster::metadata::acl::Acl;
@@ -25,15 +29,21 @@ use crate::access::standing;
 use crate::error::{Error, Result};
 use crate::name::BucketName;
 use crate::objects::bucket_view;
+use crate::short_cache::ShortCache;
 use onggi_base::admission::ticket;
 use onggi_base::observability::access;
 
 /// What a body holds besides its chunks: five batches that wait for their hash, and a piece that is being encrypted.
 const HASHING_BYTES: u64 = 3 << 20;
 
+/// Receiving a body of this size costs less than reading what its user has under other keys.
+const SMALL_BODY_BYTES: u64 = 64 << 10;
+
 #[derive(Clone)]
 pub(super) struct MetadataAccess {
     client: MetadataClient,
+    /// Where buckets were found, and for whom. A stale entry leads to no other bucket, because keys are never reused.
+    keys: Arc<ShortCache<String, (UserId, OwnerKey)>>,
 }
 
 /// A consistent snapshot of a bucket that the principal may use, with the result of a query.
@@ -45,7 +55,7 @@ pub(super) struct InBucket<T> {
 
 impl MetadataAccess {
     pub fn new(client: MetadataClient) -> Self {
-        Self { client }
+        Self { client, keys: Arc::default() }
     }
 
     /// Returns the format level that every node of the cluster can read.
@@ -125,9 +135,8 @@ impl MetadataAccess {
         Ok(Some(options))
     }
 
-    /// Reads in the bucket `name`, if it exists and the principal may use it. Most requests are about the principal's
-    /// own buckets, which are in the principal's records. Only if it is not there, the owner of the name is looked up
-    /// to choose the error.
+    /// Reads in the bucket `name`, if it exists and the principal may use it. If the principal has no such
+    /// bucket, the owner of the name is looked up to choose the error.
     pub async fn read_bucket<T, Q>(&self, principal: &Principal, name: &BucketName, query: Q) -> Result<InBucket<T>>
     where
         T: Send + 'static,
@@ -148,7 +157,7 @@ impl MetadataAccess {
         T: Send + 'static,
         Q: Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> onggi_cluster::Result<T> + Send + Sync + 'static,
     {
-        match self.read_bucket_of(principal.owner_key(), name, query).await {
+        match self.read_bucket_of(principal.user, name, query).await {
             Err(Error::Refused(Refusal::NoSuchBucket)) => {
                 Err(Box::pin(self.missing_bucket_error(principal, name)).await)
             }
@@ -165,23 +174,101 @@ impl MetadataAccess {
         denied.err().unwrap_or(Error::Refused(Refusal::NoSuchBucket))
     }
 
-    /// Reads without a principal. CORS preflights have none.
-    pub async fn read_bucket_of<T, Q>(&self, owner: OwnerKey, name: &BucketName, query: Q) -> Result<InBucket<T>>
+    /// Reads in a bucket of `user` without a principal. CORS preflights have none.
+    pub async fn read_bucket_of<T, Q>(&self, user: UserId, name: &BucketName, query: Q) -> Result<InBucket<T>>
     where
         T: Send + 'static,
         Q: Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> onggi_cluster::Result<T> + Send + Sync + 'static,
     {
-        let name = name.as_str().to_owned();
-        let in_bucket = self
-            .read_owner(owner, move |view| {
-                let Some(bucket) = bucket::query::bucket(view, owner, &name)? else {
-                    return Ok(None);
-                };
-                let found = query(view, owner, &bucket)?;
-                Ok(Some(InBucket { owner, bucket, found }))
-            })
-            .await?;
-        in_bucket.ok_or(Error::Refused(Refusal::NoSuchBucket))
+        let asked = Arc::new((name.as_str().to_owned(), query));
+        let known = self.keys.get(name.as_str(), Instant::now());
+        let mut known = known.filter(|(owner, _)| *owner == user).map(|(_, key)| key);
+        loop {
+            let (owner, is_current) = match known.take() {
+                Some(owner) => (owner, false),
+                None => (self.key_of_name(user, name).await?, true),
+            };
+            let asked = asked.clone();
+            let in_bucket = self
+                .read_owner(owner, move |view| {
+                    let (name, query) = &*asked;
+                    let Some(bucket) = bucket::query::bucket(view, owner, name)? else {
+                        return Ok(None);
+                    };
+                    let found = query(view, owner, &bucket)?;
+                    Ok(Some(InBucket { owner, bucket, found }))
+                })
+                .await?;
+            if in_bucket.is_some() || is_current {
+                return in_bucket.ok_or(Error::Refused(Refusal::NoSuchBucket));
+            }
+        }
+    }
+
+    /// Returns the key under which the user has the bucket, if there is such a bucket.
+    pub fn key_of_name(&self, user: UserId, name: &BucketName) -> BoxFuture<'_, Result<OwnerKey>> {
+        let (is_drive, name) = (name.is_of_drive(), name.as_str().to_owned());
+        Box::pin(async move {
+            let (now, sought) = (Instant::now(), name.clone());
+            let key = match is_drive {
+                true => user.owner_key(),
+                false => self.read_system(move |view| bucket::query::key_of_name(view, user, &sought)).await?,
+            };
+            self.note_key(now, name, user, key);
+            Ok(key)
+        })
+    }
+
+    /// Saves the next requests for a bucket the read of its name, which began at `read_at`.
+    pub fn note_key(&self, read_at: Instant, name: String, user: UserId, key: OwnerKey) {
+        self.keys.put(read_at, name, (user, key));
+    }
+
+    /// Returns buckets of a user by name, each with what `query` finds in it.
+    pub async fn read_buckets<T, Q>(&self, user: UserId, list: ListBuckets, query: Q) -> Result<Vec<(BucketRecord, T)>>
+    where
+        T: Send + 'static,
+        Q: Fn(&dyn MetadataView, OwnerKey, &BucketRecord) -> onggi_cluster::Result<T> + Send + Sync + 'static,
+    {
+        let _step = access::step("read metadata");
+        Ok(self.client.read_buckets(user, list, query).await?)
+    }
+
+    /// Runs `query` for each key of a user.
+    pub async fn read_keys<T, Q>(&self, user: UserId, query: Q) -> Result<Vec<T>>
+    where
+        T: Send + 'static,
+        Q: Fn(&dyn MetadataView, OwnerKey) -> onggi_cluster::Result<T> + Send + Sync + 'static,
+    {
+        let _step = access::step("read metadata");
+        Ok(self.client.read_keys(user, query).await?)
+    }
+
+    /// Returns the bytes that the principal's user has under other keys than that of a bucket, or of the drive.
+    pub fn bytes_beside<'a>(
+        &'a self,
+        principal: &'a Principal,
+        bucket: Option<&'a BucketName>,
+    ) -> BoxFuture<'a, Result<u64>> {
+        Box::pin(async move {
+            let owner = match bucket {
+                Some(name) => self.key_of_name(principal.user, name).await?,
+                None => principal.owner_key(),
+            };
+            Ok(self.client.bytes_beside(principal.owner_key(), owner, principal.quota_bytes.unwrap_or(0)).await?)
+        })
+    }
+
+    /// Prepares the early check of a body for a bucket, or for the drive.
+    pub async fn incoming(&self, principal: &Principal, bucket: Option<&BucketName>, bytes: Option<u64>) -> Incoming {
+        let mut quota_bytes = principal.quota_bytes;
+        if let Some(quota_bytes) = &mut quota_bytes
+            && bytes.is_some_and(|bytes| bytes > SMALL_BODY_BYTES)
+        {
+            // A split may get in the way of this read, which only saves work.
+            *quota_bytes = quota_bytes.saturating_sub(self.bytes_beside(principal, bucket).await.unwrap_or(0));
+        }
+        Incoming { bytes, quota_bytes }
     }
 
     /// Returns the record of a name, unless the name is only reserved for a bucket that does not exist yet.
@@ -305,9 +392,9 @@ fn decided(outcome: Outcome) -> Result<Outcome> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Incoming {
     /// `None` for a chunked body without a declared length, which only `apply` can check.
-    pub bytes: Option<u64>,
-    /// Quota of the owner. That of the bucket counts, too.
-    pub quota_bytes: Option<u64>,
+    bytes: Option<u64>,
+    /// What the user may have under the bucket's key. The quota of the bucket counts, too.
+    quota_bytes: Option<u64>,
 }
 
 impl Incoming {

@@ -45,7 +45,7 @@ use crate::access::principal::Principal;
 use crate::buckets::lifecycle::{Expiry, of_written};
 use crate::buckets::live_events::LiveEvents;
 use crate::drive::drive_bucket::DriveBucket;
-use crate::metadata_access::{self, Incoming};
+use crate::metadata_access;
 use crate::objects::body::{Body, BodyClaims};
 use crate::objects::encryption::{CustomerKey, Encryption, EncryptionService, Place};
 use crate::objects::found::ContentReader;
@@ -125,8 +125,7 @@ impl ObjectService {
         options: PutOptions,
         body: Body,
     ) -> Result<Written> {
-        let incoming = Incoming { bytes: body.bytes, quota_bytes: principal.quota_bytes };
-        let admitted = self.admit(principal, &target, &options.condition, incoming).await?;
+        let admitted = self.admit(principal, &target, &options.condition, body.bytes).await?;
         if options.origin.is_none() {
             check_lock(&admitted.bucket, options.lock, body.claims != BodyClaims::default())?;
         }
@@ -192,9 +191,10 @@ impl ObjectService {
         principal: &Principal,
         target: &ObjectTarget,
         condition: &WriteCondition,
-        incoming: Incoming,
+        bytes: Option<u64>,
     ) -> Result<InBucket<Option<LifecycleRecord>>> {
         self.metadata.require_condition(condition).await?;
+        let incoming = self.metadata.incoming(principal, Some(&target.bucket), bytes).await;
         let (key, condition) = (target.key.as_str().to_owned(), condition.clone());
         let admitted = self
             .metadata

@@ -182,6 +182,9 @@ pub struct OwnersGroup {
     pub operations: Option<u64>,
     /// The new group of a split in progress.
     pub splitting_off: Option<u32>,
+    /// The first 100 buckets in the group that have a key of their own, in the order of these keys.
+    #[serde(default)]
+    pub spread_buckets: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -195,6 +198,9 @@ pub struct SplitGroup {
     /// First user of the new group. Default: the middle.
     #[serde(default)]
     pub at: Option<String>,
+    /// First bucket of the new group; excludes `at` and `by`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at_bucket: Option<String>,
     /// How to find the middle; excludes `at`. It is only sent if it is set, because nodes of older releases refuse
     /// unknown fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -1,5 +1,7 @@
 //! Groups: `GET /groups`, `POST /groups/{id}/split`
 
+use std::collections::BTreeMap;
+
 use axum::Json;
 use axum::extract::{Path, State};
 use bytes::Bytes;
@@ -10,21 +12,26 @@ use crate::AdminApi;
 use crate::error::{AdminError, Result};
 use crate::message::{GroupSplit, OwnersGroup, OwnersGroups, SplitBy, SplitGroup};
 use crate::operations::wire;
-use onggi_services::Error;
+use onggi_services::{BucketName, Error};
+
+const BUCKETS_SHOWN_MAX: usize = 100;
 
 pub async fn list_groups(State(api): State<AdminApi>) -> Result<Json<OwnersGroups>> {
     let reports = load_reporter(&api)?.reports().await;
-    Ok(Json(OwnersGroups { groups: reports.into_iter().map(group).collect() }))
+    // Operators need the groups most when something is wrong with this node.
+    let spread = api.services.buckets.spread().await.unwrap_or_default();
+    Ok(Json(OwnersGroups { groups: reports.into_iter().map(|report| group(report, &spread)).collect() }))
 }
 
 pub(crate) fn load_reporter(api: &AdminApi) -> Result<LoadReporter> {
     api.system.load_reporter().ok_or_else(|| AdminError::unavailable("no disk of this process is in service"))
 }
 
-fn group(report: GroupReport) -> OwnersGroup {
+fn group(report: GroupReport, spread: &BTreeMap<OwnerKey, String>) -> OwnersGroup {
     let numbers = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
     let key = |owner: OwnerKey| format!("{:016x}", owner.0);
     let survey: Option<&Survey> = report.survey.as_ref();
+    let buckets = spread.range(report.range.first..=report.range.last).take(BUCKETS_SHOWN_MAX);
     OwnersGroup {
         id: report.group.0,
         first: key(report.range.first),
@@ -38,6 +45,7 @@ fn group(report: GroupReport) -> OwnersGroup {
         bytes: survey.map(|survey| survey.load.totals.bytes),
         operations: report.work.map(|work| work.operations),
         splitting_off: report.child.map(|child| child.0),
+        spread_buckets: buckets.map(|(_, name)| name.clone()).collect(),
     }
 }
 
@@ -46,14 +54,20 @@ fn group(report: GroupReport) -> OwnersGroup {
 pub async fn split_group(State(api): State<AdminApi>, Path(id): Path<String>, body: Bytes) -> Result<Json<GroupSplit>> {
     let id: u32 = id.parse().map_err(|_| AdminError::invalid("a group ID must be a number".into()))?;
     let point = match wire::parse(&body)? {
-        SplitGroup { at: Some(name), by: None } => {
+        SplitGroup { at_bucket: Some(name), at: None, by: None } => {
+            SplitPoint::Owner(api.services.buckets.key(&BucketName::parse(&name)?).await?)
+        }
+        SplitGroup { at_bucket: Some(_), .. } => {
+            return Err(AdminError::invalid("`at_bucket` excludes `at` and `by`: send one".into()));
+        }
+        SplitGroup { at: Some(name), by: None, .. } => {
             SplitPoint::Owner(api.services.identity.user_by_name(&name).await?.id.owner_key())
         }
-        SplitGroup { at: Some(_), by: Some(_) } => {
+        SplitGroup { at: Some(_), by: Some(_), .. } => {
             return Err(AdminError::invalid("`at` and `by` exclude each other: send one".into()));
         }
-        SplitGroup { at: None, by: Some(SplitBy::Load) } => SplitPoint::Work,
-        SplitGroup { at: None, by: Some(SplitBy::Size) | None } => SplitPoint::Entries,
+        SplitGroup { at: None, by: Some(SplitBy::Load), .. } => SplitPoint::Work,
+        SplitGroup { at: None, by: Some(SplitBy::Size) | None, .. } => SplitPoint::Entries,
     };
     let begun = load_reporter(&api)?.begin_split(GroupId(id), point).await.map_err(Error::from)?;
     let child = begun.map_err(Error::Refused)?;

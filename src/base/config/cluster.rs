@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use onggi_cluster::SpreadBuckets;
 use onggi_cluster::membership::check_zone;
 
 use crate::config::section::section;
@@ -39,11 +40,16 @@ section! {
         /// larger cluster.
         groups: NonZeroU32 = NonZeroU32::MIN.saturating_add(15);
         /// Maximum number of object versions, delete markers and uploads in a group. A larger group is split in two,
-        /// between users.
+        /// between users or spread buckets.
         group_entries_max: NonZeroU32 = NonZeroU32::MIN.saturating_add(9_999_999);
-        /// Maximum number of operations per minute in a group. A group that exceeds it for ten minutes is split in
-        /// two, between users. Operations are changes, and reads for nodes that have no copy of the group.
+        /// Maximum number of operations per minute in a group. A group that exceeds it for `split_after` is split in
+        /// two. Operations are changes, and reads for nodes that have no copy of the group.
         group_operations_max: NonZeroU32 = NonZeroU32::MIN.saturating_add(299_999);
+        /// How long a group is too busy before it is split.
+        split_after: Duration = Duration::from_secs(10 * 60);
+        /// Whether a new bucket can later move to another group than its user: `always`, `never`, or `auto` for clusters
+        /// with several disks. Copies between such buckets rewrite the data.
+        spread_buckets: SpreadBuckets = SpreadBuckets::Auto;
     }
     problems: |cluster| {
         let mut problems = Vec::new();
@@ -61,6 +67,9 @@ section! {
         }
         if cluster.repair_after < REPAIR_AFTER_MIN {
             problems.push("`cluster.repair_after` must be at least 10s, because otherwise each restart of a node moves its data".into());
+        }
+        if cluster.split_after < Duration::from_secs(1) {
+            problems.push("`cluster.split_after` must be at least 1s".into());
         }
         if cluster.peer_listen.ip().is_unspecified() && cluster.peer_advertise.is_none() {
             problems.push(format!(

@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ipnet::IpNet;
-use onggi_cluster::Code;
 use onggi_cluster::membership::check_host_port;
 use onggi_cluster::placement::Tolerance;
+use onggi_cluster::{Code, SpreadBuckets};
 
 pub trait Setting: Sized {
     fn parse(text: &str) -> Result<Self, String>;
@@ -106,6 +106,23 @@ impl Setting for Code {
             Self::Copies => "copies".into(),
             Self::Shards(data) => format!("{data}+2"),
         }
+    }
+}
+
+impl Setting for SpreadBuckets {
+    fn parse(text: &str) -> Result<Self, String> {
+        let mut known = [Self::Auto, Self::Always, Self::Never].into_iter();
+        let found = known.find(|known| known.text().eq_ignore_ascii_case(text));
+        found.ok_or_else(|| "expected `auto`, `always` or `never`".into())
+    }
+
+    fn text(&self) -> String {
+        match self {
+            Self::Auto => "auto",
+            Self::Always => "always",
+            Self::Never => "never",
+        }
+        .into()
     }
 }
 

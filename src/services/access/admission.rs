@@ -254,11 +254,14 @@ impl PolicyService {
         let owner = self
             .metadata
             .read_system(move |view| match bucket::query::bucket_name(view, &name)? {
-                Some(existing) if !existing.pending => account::query::user(view, existing.owner),
+                Some(existing) if !existing.pending => {
+                    Ok(account::query::user(view, existing.owner)?.map(|owner| (owner, existing.key())))
+                }
                 _ => Ok(None),
             })
             .await?;
-        let Some(owner) = owner.filter(|owner| owner.enabled) else { return Ok(None) };
+        let Some((owner, key)) = owner.filter(|(owner, _)| owner.enabled) else { return Ok(None) };
+        self.metadata.note_key(now, bucket.as_str().to_owned(), owner.id, key);
         let host = Arc::new(Principal {
             user: owner.id,
             // Hidden, because restricted callers would see it in listings, and the owner signs in with it.

@@ -121,6 +121,7 @@ impl Principal {
         facts
     }
 
+    /// Returns the key of the user's drive and sign-ins. A bucket may have another one.
     pub fn owner_key(&self) -> OwnerKey {
         self.user.owner_key()
     }

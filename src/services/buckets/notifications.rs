@@ -88,10 +88,8 @@ impl NotificationService {
         let (targets, users) = read.await?;
         let mut all: BTreeMap<String, EventCounts> = BTreeMap::new();
         for user in users {
-            let owner = user.owner_key();
-            for (target, counts) in
-                self.metadata.read_owner(owner, move |view| notification::query::event_counts(view, owner)).await?
-            {
+            let of_keys = self.metadata.read_keys(user, notification::query::event_counts).await?;
+            for (target, counts) in of_keys.into_iter().flatten() {
                 let sum = all.entry(target).or_default();
                 sum.waiting += counts.waiting;
                 sum.dropped += counts.dropped;

@@ -94,7 +94,7 @@ impl ReadEventService {
     }
 
     async fn enqueue(&self, name: &'static str, user: UserId, found: &FoundObject) -> Result<()> {
-        let (owner, bucket, now) = (user.owner_key(), found.bucket.id, Instant::now());
+        let (owner, bucket, now) = (found.owner, found.bucket.id, Instant::now());
         let record = match self.rules.get(&(user, bucket), now) {
             Some(known) => known,
             None => {

@@ -196,7 +196,7 @@ impl DriveService {
             live: root.bytes,
             versions: root.revision_bytes,
             trash: trash.bytes + trash.revision_bytes,
-            total,
+            total: total + self.metadata.bytes_beside(&actor.principal, None).await?,
         })
     }
 }

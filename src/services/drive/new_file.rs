@@ -15,7 +15,6 @@ use crate::drive::name::MEDIA_TYPE;
 use crate::drive::session::Pieces;
 use crate::drive::{DriveService, changed};
 use crate::error::{Digest, Error, Result};
-use crate::metadata_access::Incoming;
 use crate::objects::body::BodyHash;
 
 /// Destination of a file, and how it is written.
@@ -138,7 +137,7 @@ impl DriveService {
     /// Checks the quota before the file is sent. `bytes` is `None` if the size is unknown.
     pub async fn check_space(&self, actor: &Actor, bytes: Option<u64>) -> Result<()> {
         let owner = actor.principal.owner_key();
-        let incoming = Incoming { bytes, quota_bytes: actor.principal.quota_bytes };
+        let incoming = self.metadata.incoming(&actor.principal, None, bytes).await;
         let fits = self.read_within(actor, move |view, reach| match reach.is_editors() {
             true => incoming.check_early(view, owner, None, || Ok(0)),
             false => Ok(Err(Refusal::RoleForbids)),

@@ -16,7 +16,7 @@ use onggi_cluster::metadata::owner_change::OwnerChange;
 use super::{ObjectService, PutOptions, Written, check_lock};
 use crate::buckets::lifecycle;
 use crate::error::Result;
-use crate::metadata_access::{InBucket, Incoming};
+use crate::metadata_access::InBucket;
 use crate::objects::body::ChecksumClaim;
 use crate::objects::bucket_view;
 use crate::objects::encryption::{Encryption, Place};
@@ -42,7 +42,7 @@ pub struct CopyOptions {
 }
 
 impl ObjectService {
-    /// Copies an object. Between buckets of the same owner, no data is copied if the encryption stays the same, because both
+    /// Copies an object. Under the same owner key, no data is copied if the encryption stays the same, because both
     /// versions refer to the same blobs. Returns `Vanished` if the source was replaced since it was found.
     pub async fn copy(
         &self,
@@ -56,20 +56,23 @@ impl ObjectService {
             options.headers =
                 Some(ObjectHeaders { website_redirect_location: options.redirect.take(), ..existing.clone() });
         }
-        let incoming = Incoming { bytes: Some(source.object.bytes), quota_bytes: principal.quota_bytes };
-        let admitted = self.admit(principal, &target, &options.condition, incoming).await?;
+        let admitted = self.admit(principal, &target, &options.condition, Some(source.object.bytes)).await?;
         let checksum = match options.checksum {
             Some(algorithm) => Some(self.checksum(source, algorithm).await?),
             None => None,
         };
         let is_drive = bucket_view::is_drive(&admitted.bucket) || bucket_view::is_drive(&source.bucket);
+        let keeps_key = source.is_of(principal) && !is_drive;
         let may_share = admitted.owner == source.owner && !is_drive;
         let asked = std::mem::take(&mut options.encryption).in_bucket(&admitted.bucket);
         // Without the client's key, as when the page restores a version, the bytes can only be shared as they are.
         let customer_key = source.customer_key_check.filter(|_| source.customer_key.is_none());
         let (encryption, shares) = match customer_key {
             Some(_) => (Encryption::Cluster, may_share),
-            None => self.encryption_of_copy(source, asked, may_share),
+            None => {
+                let (encryption, is_alike) = self.encryption_of_copy(source, asked, keeps_key);
+                (encryption, may_share && is_alike)
+            }
         };
         // This is how a body gets away from a master key that was replaced.
         let is_renewed = encryption == Encryption::Cluster
@@ -111,20 +114,20 @@ impl ObjectService {
         Ok(Written { expiry: expiry(&written), object: written, encryption, alias: None })
     }
 
-    /// Returns the encryption of a copy, and whether it shares the bytes of its source. `may_share`: their records allow it.
-    fn encryption_of_copy(&self, source: &FoundObject, asked: Encryption, may_share: bool) -> (Encryption, bool) {
+    /// Returns the encryption of a copy, and whether the bytes of its source fit it. `keeps_key`: a named key may be kept.
+    fn encryption_of_copy(&self, source: &FoundObject, asked: Encryption, keeps_key: bool) -> (Encryption, bool) {
         let old = source.encryption();
         let new = match (asked, &old) {
             (Encryption::None, Encryption::None) if !self.encrypts_all() => Encryption::None,
-            (Encryption::None, Encryption::Named(_)) if may_share => old.clone(),
+            (Encryption::None, Encryption::Named(_)) if keeps_key => old.clone(),
             (Encryption::None, _) => Encryption::Cluster,
             (asked, _) => asked,
         };
         let is_alike = old == new || (old.named_key().is_some() && new.named_key().is_some());
-        (new, may_share && is_alike)
+        (new, is_alike)
     }
 
-    /// Copies the data of an object. This is required between two owners, between a drive and a bucket of objects, and
+    /// Copies the data of an object. This is required between two owner keys, between a drive and a bucket of objects, and
     /// between two drives, because they have no records in common, and if they are encrypted in different ways.
     async fn copy_bytes(
         &self,

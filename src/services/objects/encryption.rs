@@ -191,7 +191,7 @@ impl EncryptionService {
         self.metadata.require_level(Level(2)).await?;
         match encryption {
             Encryption::Customer(_) if bucket.encryption.blocks_customer_keys => Err(CustomerKeyFault::Blocked.into()),
-            Encryption::Customer(_) if self.is_replicated(user.owner_key(), bucket).await? => {
+            Encryption::Customer(_) if self.is_replicated(user.key_of(bucket.id), bucket).await? => {
                 Err(CustomerKeyFault::Replicated.into())
             }
             _ => Ok(()),

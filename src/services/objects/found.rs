@@ -71,7 +71,7 @@ impl FoundObject {
 
     /// Returns whether it is in a bucket of this user.
     pub fn is_of(&self, principal: &Principal) -> bool {
-        self.owner == principal.owner_key()
+        self.owner == principal.user.key_of(self.bucket.id)
     }
 
     /// Required before the bytes are read, and before anything is told about them.

@@ -199,7 +199,7 @@ impl MultipartService {
         customer_key: Option<&CustomerKey>,
         body: Body,
     ) -> Result<StoredPart> {
-        let incoming = Incoming { bytes: body.bytes, quota_bytes: principal.quota_bytes };
+        let incoming = self.metadata.incoming(principal, Some(&target.target.bucket), body.bytes).await;
         let open = self.open(principal, target, Some((number, incoming))).await?;
         CustomerKey::check(customer_key, open.upload.options.customer_key.as_ref())?;
         let bound = open.upload.checksum.map(|(algorithm, _)| algorithm);

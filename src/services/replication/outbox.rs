@@ -82,7 +82,7 @@ impl OutboxService {
 
     async fn status_of(&self, user: UserId, bucket: BucketId) -> Result<Vec<OutboxStatus>> {
         let name = self.metadata.read_system(move |view| account::query::user(view, user)).await?.map(|user| user.name);
-        let (owner, name) = (user.owner_key(), name.unwrap_or_default());
+        let (owner, name) = (user.key_of(bucket), name.unwrap_or_default());
         self.metadata.read_owner(owner, move |view| statuses(view, user, bucket, &name)).await
     }
 
@@ -141,7 +141,7 @@ impl OutboxService {
         let read = |view: &dyn MetadataView, owner, bucket: &BucketRecord| {
             replication::query::replication(view, owner, bucket.id)
         };
-        let found = self.metadata.read_bucket_of(existing.owner.owner_key(), name, read).await?;
+        let found = self.metadata.read_bucket_of(existing.owner, name, read).await?;
         let mut destinations = found.found.map(|rules| rules.destinations).unwrap_or_default();
         destinations.retain(|known| region.is_none_or(|region| known.destination.region == region));
         if destinations.is_empty() {
@@ -164,7 +164,7 @@ fn statuses(
     bucket: BucketId,
     owner_name: &str,
 ) -> onggi_cluster::Result<Vec<OutboxStatus>> {
-    let owner = user.owner_key();
+    let owner = user.key_of(bucket);
     let (record, rules) =
         (bucket::query::bucket_by_id(view, owner, bucket)?, replication::query::replication(view, owner, bucket)?);
     let (Some(record), Some(rules)) = (record, rules) else {
