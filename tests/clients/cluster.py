@@ -101,6 +101,7 @@ class Member:
 
     def _environment(self) -> dict[str, str]:
         environment = {name: value for name, value in os.environ.items() if not name.startswith("ONGGI_")}
+        environment |= {name: value for name, value in os.environ.items() if name == "ONGGI_CLUSTER_SPREAD_BUCKETS"}
         # The directories of a test stand for disks.
         environment["ONGGI_STORAGE_DETECT_DEVICES"] = "false"
         return environment | {"ONGGI_ROOT_ACCESS_KEY": self.keys[0], "ONGGI_ROOT_SECRET_KEY": self.keys[1]}

@@ -54,6 +54,7 @@ class Server:
         for setting in settings:
             command += ["--set", setting]
         environment = {name: value for name, value in os.environ.items() if not name.startswith("ONGGI_")}
+        environment |= {name: value for name, value in os.environ.items() if name == "ONGGI_CLUSTER_SPREAD_BUCKETS"}
         environment |= {
             "ONGGI_ROOT_ACCESS_KEY": access_key,
             "ONGGI_ROOT_SECRET_KEY": secret_key,

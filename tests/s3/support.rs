@@ -16,7 +16,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use onggi_base::proxies::Proxies;
 use onggi_cluster::membership::Membership;
 use onggi_cluster::metadata::secret_box::MasterKey;
-use onggi_cluster::{Cluster, ClusterOptions, DataKey, EncryptionOptions};
+use onggi_cluster::{Cluster, ClusterOptions, DataKey, EncryptionOptions, SpreadBuckets};
 use onggi_s3::{RequestInfo, S3Api, S3Options};
 use onggi_services::accounts::identity::NewUser;
 use onggi_services::{KeyPair, Services};
@@ -102,7 +102,11 @@ impl Deref for SharedClient {
 pub async fn start() -> Server {
     let directory = tempfile::tempdir().unwrap();
     let encryption = Some(EncryptionOptions { key: DataKey::derive(&MASTER_KEY.0), is_for_all: false });
-    let options = ClusterOptions { encryption, ..ClusterOptions::default() };
+    let spread_buckets = match std::env::var("ONGGI_CLUSTER_SPREAD_BUCKETS").as_deref() {
+        Ok("always") => SpreadBuckets::Always,
+        _ => SpreadBuckets::Auto,
+    };
+    let options = ClusterOptions { encryption, spread_buckets, ..ClusterOptions::default() };
     let engine = EngineOptions::new(directory.path().to_owned());
     let engine = StorageEngine::open(engine, Environment::real()).await.unwrap();
     let cluster = Cluster::start(options, engine).await.unwrap();

@@ -35,6 +35,7 @@ mod service_unit;
 mod setup;
 mod shares;
 mod slow_put;
+mod spread;
 mod start;
 mod stop;
 mod sync;

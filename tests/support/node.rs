@@ -35,11 +35,12 @@ pub struct Node {
     _directory: Option<TempDir>,
 }
 
-/// The binary, without the caller's `ONGGI_*` variables: tests set those that they need.
+/// The binary, without the caller's `ONGGI_*` variables: tests set those that they need. Any test can be run on
+/// spread buckets, though.
 pub fn onggi() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_onggi"));
     for (name, _) in std::env::vars() {
-        if name.starts_with("ONGGI_") {
+        if name.starts_with("ONGGI_") && name != "ONGGI_CLUSTER_SPREAD_BUCKETS" {
             command.env_remove(name);
         }
     }
