@@ -89,12 +89,13 @@ pub async fn run(options: &LargeBucketOptions) -> anyhow::Result<Figures> {
     }
     let started = Instant::now();
     nodes.start()?;
-    figures.tell("start with a cold page cache", started.elapsed().as_secs_f64(), "s");
+    let ready = Instant::now();
+    figures.tell("start with a cold page cache", (ready - started).as_secs_f64(), "s");
     if wants(Phase::Measure) {
         measure(&nodes, count, &mut figures).await?;
     }
     if wants(Phase::Move) {
-        sleep_until(started + PURGED_AFTER).await;
+        sleep_until(ready + PURGED_AFTER).await;
         move_group(&mut nodes, count, &mut figures).await?;
     }
     if wants(Phase::Check) {

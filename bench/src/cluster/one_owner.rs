@@ -20,6 +20,8 @@ use crate::s3::{Client, Request};
 const CLIENTS_PER_NODE: usize = 4;
 /// Between the PUTs of a client while groups split and move.
 const SPLIT_PAUSE: Duration = Duration::from_millis(100);
+/// The size of a group is unknown for a moment after its split, and while it moves.
+const SPLIT_ATTEMPTS: usize = 5;
 const MIB: f64 = (1 << 20) as f64;
 
 #[derive(clap::Args)]
@@ -71,6 +73,8 @@ pub async fn run(options: &OneOwnerOptions) -> anyhow::Result<Figures> {
     let writers = Writers::start(&endpoints, &Load { pause: SPLIT_PAUSE, ..load.clone() });
     let splits = split(&nodes, options.splits).await?;
     sleep(Duration::from_secs(options.wait)).await;
+    // Right after a split, its moves are not planned yet.
+    nodes.settle_leaders().await?;
     nodes.settle().await?;
     let during = writers.stop().await?;
     figures.tell(format!("{splits} splits and their moves: longest wait"), during.wait_ms(1.0), "ms");
@@ -144,22 +148,27 @@ async fn groups_with_objects(nodes: &Nodes) -> anyhow::Result<Vec<Value>> {
     Ok(groups)
 }
 
-/// Splits the largest group that can be split, until none can. Returns the number of splits.
+/// Splits groups until none can be split. Returns the number of splits.
 async fn split(nodes: &Nodes, splits_max: usize) -> anyhow::Result<usize> {
-    for splits in 0..splits_max {
-        let mut is_split = false;
-        for group in groups_with_objects(nodes).await? {
-            match nodes.admin(&["group", "split", &group["id"].to_string()]).await {
-                Ok(_) => {
-                    is_split = true;
-                    break;
-                }
-                Err(error) => eprintln!("{error:#}"),
-            }
-        }
-        if !is_split {
-            return Ok(splits);
+    let (mut splits, mut failures) = (0, 0);
+    while splits < splits_max && failures < SPLIT_ATTEMPTS {
+        if split_largest(nodes).await? {
+            (splits, failures) = (splits + 1, 0);
+        } else {
+            failures += 1;
+            sleep(Duration::from_secs(1)).await;
         }
     }
-    Ok(splits_max)
+    Ok(splits)
+}
+
+/// Splits the largest group that can be split. Returns whether there was one.
+async fn split_largest(nodes: &Nodes) -> anyhow::Result<bool> {
+    for group in groups_with_objects(nodes).await? {
+        match nodes.admin(&["group", "split", &group["id"].to_string()]).await {
+            Ok(_) => return Ok(true),
+            Err(error) => eprintln!("{error:#}"),
+        }
+    }
+    Ok(false)
 }
