@@ -91,6 +91,10 @@ impl MetadataService {
     async fn open_view(self: Arc<Self>, payload: Bytes) -> Result<Payload> {
         let OpenViewRequest { group, owner } = Record::from_bytes(&payload)?;
         let here = self.group(group)?;
+        // The caller asks another replica, instead of waiting for this one.
+        if here.is_catching_up() {
+            return Err(Error::new(ErrorKind::Unavailable, format!("group {} is far behind on this node", group.0)));
+        }
         let view = self.reader.view_here(&here, owner, 0).await?;
         // The work counts here, since this is usually the leader: a node with a replica reads from that.
         if let Some(owner) = owner {
