@@ -163,6 +163,11 @@ impl Cluster {
         self.inner.groups.all().iter().any(|group| group.voters().into_iter().eq([self.inner.node]))
     }
 
+    /// Whether this node has a replica that its status lacks, because the install of a large snapshot must end first.
+    pub fn has_late_groups(&self) -> bool {
+        self.inner.groups.has_late_groups()
+    }
+
     /// Whether the database has ever been replaced. Nothing else makes a node lose the log of the system group.
     pub fn was_replaced(&self) -> bool {
         self.inner.engine.log_store().state(GroupId::SYSTEM.0).is_ok_and(|state| state.promised.is_some())

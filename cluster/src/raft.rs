@@ -48,6 +48,8 @@ mod group_test;
 #[cfg(test)]
 mod idle_test;
 #[cfg(test)]
+mod install_test;
+#[cfg(test)]
 mod local_quorum_test;
 #[cfg(test)]
 mod lost_log_test;

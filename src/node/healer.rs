@@ -292,9 +292,9 @@ impl Healer {
     }
 
     async fn keep_files(&mut self, node: &Arc<LocalNode>) {
-        let is_only_voter = node.cluster.is_only_voter();
+        let (has_all_groups, is_only_voter) = (node.has_all_groups(), node.cluster.is_only_voter());
         // Groups that are not open yet may need the mark.
-        if self.is_only_voter != Some(is_only_voter) && (is_only_voter || node.has_place()) {
+        if self.is_only_voter != Some(is_only_voter) && (is_only_voter || has_all_groups) {
             let data_dir = self.data_dir.clone();
             let marked = spawn_blocking(move || database::mark_only_voter(&data_dir, is_only_voter)).await;
             self.is_only_voter = marked.is_ok_and(|marked| marked.is_ok()).then_some(is_only_voter);

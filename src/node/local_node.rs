@@ -286,6 +286,11 @@ impl LocalNode {
         self.has_place.load(Ordering::Acquire)
     }
 
+    /// Whether every replica on the disk is open. Call it before looking at them.
+    pub fn has_all_groups(&self) -> bool {
+        self.has_place() && !self.cluster.has_late_groups()
+    }
+
     pub fn number(&self) -> NodeId {
         self.identity.node
     }

@@ -108,8 +108,8 @@ impl Outdated {
     /// Returns whether the node has caught up, or has never been outdated.
     pub fn has_caught_up(&self, node: &LocalNode) -> bool {
         let Some(ends) = self.0.get(&node.number().0) else { return true };
-        let groups = node.cluster.status().groups;
-        node.has_place() && groups.iter().all(|group| group.applied_index >= ends.get(&group.group.0).copied())
+        node.has_all_groups()
+            && node.cluster.status().groups.iter().all(|group| group.applied_index >= ends.get(&group.group.0).copied())
     }
 }
 
@@ -170,8 +170,8 @@ pub fn node_of(disk: &OpenDisk) -> Option<NodeId> {
 /// Removes the notes once every replica has heard that the `lost` nodes have no vote. The next start may use these again.
 pub async fn finish(survivors: Vec<Arc<LocalNode>>, lost: BTreeSet<NodeId>) {
     let counts_on_lost = |survivor: &Arc<LocalNode>| {
-        let groups = survivor.cluster.status().groups;
-        !survivor.has_place() || groups.iter().flat_map(|group| &group.voters).any(|voter| lost.contains(voter))
+        let (has_all_groups, groups) = (survivor.has_all_groups(), survivor.cluster.status().groups);
+        !has_all_groups || groups.iter().flat_map(|group| &group.voters).any(|voter| lost.contains(voter))
     };
     while survivors.iter().any(|survivor| survivor.failure().is_some() || counts_on_lost(survivor)) {
         sleep(NOTES_POLL).await;

@@ -160,11 +160,11 @@ impl Starting {
             self.found().await?;
             return Ok(residents);
         }
-        residents.settle_at_start().await?;
+        residents.settle().await?;
         if self.membership.is_some() {
             self.publisher.publish(self.hear_of_cluster().await?);
             // The majority may have been lost again.
-            while let Err(error) = residents.settle_at_start().await {
+            while let Err(error) = residents.settle().await {
                 if error.kind() != ErrorKind::Unavailable {
                     return Err(error);
                 }

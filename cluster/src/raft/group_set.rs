@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{join_all, try_join_all};
+use futures::future::{BoxFuture, join_all, try_join_all};
 use onggi_storage_engine::disk::Health;
-use onggi_storage_engine::env::spawn;
+use onggi_storage_engine::env::{Task, spawn};
 use onggi_storage_engine::log_store::LogStore;
 use onggi_storage_engine::metadata_store::MetadataStore;
 use openraft::Config;
@@ -34,8 +34,8 @@ use crate::metadata::key::GroupSpace;
 use crate::metadata::membership::partition_map::PartitionMap;
 use crate::peer::Peers;
 
-/// A snapshot of this size is installed within seconds.
-const QUICK_INSTALL_BYTES_MAX: u64 = 256 << 20;
+/// Pause after a late change has failed, because each attempt may read gigabytes.
+const LATE_RETRY: Duration = Duration::from_secs(30);
 
 /// Configuration and components that all groups of the node share.
 #[derive(Clone)]
@@ -72,6 +72,8 @@ pub struct GroupSet {
     owners: RwLock<BTreeMap<GroupId, Arc<Group>>>,
     /// Groups that are being opened or closed, so that no two tasks do this at the same time.
     changing: Mutex<BTreeSet<GroupId>>,
+    /// Groups that are opened or retired in the background. Each stays here until that has succeeded.
+    late: Mutex<BTreeMap<GroupId, Task<()>>>,
     stop: CancellationToken,
 }
 
@@ -82,8 +84,8 @@ impl GroupSet {
         let network = Arc::new(Network::new(options.peers.clone(), options.raft.append_limit));
         let system = open(&options, &config, &network, GroupKeys::system(), opening).await?;
         let (peers, heartbeat, stop) = (options.peers.clone(), options.raft.heartbeat, CancellationToken::new());
-        let (owners, changing) = (RwLock::default(), Mutex::default());
-        let set = Arc::new(Self { options, config, network, system, owners, changing, stop: stop.clone() });
+        let (owners, changing, late) = (RwLock::default(), Mutex::default(), Mutex::default());
+        let set = Arc::new(Self { options, config, network, system, owners, changing, late, stop: stop.clone() });
         // Started at once, because other members of these groups may be waiting for a leader.
         spawn(HeartbeatTimer { groups: Arc::downgrade(&set), peers, heartbeat }.run(stop));
         Ok(set)
@@ -122,26 +124,51 @@ impl GroupSet {
         Ok(())
     }
 
-    /// Whether the disk has a log or a state of a group that is not open, because its retirement was interrupted.
+    /// Whether the disk has a log, a state or an unfinished install of a group that is not open.
     pub async fn has_leftovers(&self, group: GroupId) -> Result<bool> {
         let log = self.options.log_store.state(group.0)?;
         let state = self.options.metadata_store.get(&GroupSpace(group).applied()).await?;
-        Ok(state.is_some() || log.last.is_some() || log.purged.is_some() || log.committed.is_some())
+        let has_log = log.last.is_some() || log.purged.is_some() || log.committed.is_some();
+        Ok(state.is_some() || has_log || self.install_bytes(group).await?.is_some())
     }
 
-    /// Returns those of these groups that take long to open, because the install of a large snapshot was interrupted.
-    pub async fn slow_to_open(&self, groups: Vec<GroupId>) -> Result<BTreeSet<GroupId>> {
-        let files = self.options.snapshot_files.clone();
-        let look = move || {
-            let mut slow = BTreeSet::new();
-            for group in groups {
-                if snapshot_install::interrupted_bytes(&files, group)? > QUICK_INSTALL_BYTES_MAX {
-                    slow.insert(group);
-                }
+    /// Runs `change`, which opens or retires a group. If it has to wait for the install of a large snapshot, it goes on in
+    /// the background, so that it holds up neither a start nor other groups. Does nothing while such a change is running.
+    pub async fn now_or_late(self: &Arc<Self>, group: GroupId, change: BoxFuture<'static, Result<()>>) -> Result<()> {
+        let is_running = self.late.lock().get(&group).is_some_and(|task| !task.is_finished());
+        if is_running {
+            return Ok(());
+        }
+        if self.install_bytes(group).await?.is_none_or(|bytes| bytes <= self.options.raft.quick_install_bytes_max) {
+            change.await?;
+            self.late.lock().remove(&group);
+            return Ok(());
+        }
+        let set = self.clone();
+        let task = async move {
+            if let Err(error) = change.await {
+                tracing::warn!(group = group.0, %error, "cannot open or retire a group; trying again");
+                set.stop.run_until_cancelled(tokio::time::sleep(LATE_RETRY)).await;
+                return;
             }
-            Ok(slow)
+            set.late.lock().remove(&group);
         };
-        blocking::run("look for interrupted installs", look).await
+        // Locked first, so that the task cannot remove its entry before it is there.
+        let mut late = self.late.lock();
+        late.insert(group, spawn(task));
+        Ok(())
+    }
+
+    /// Whether the disk has a replica that `all` lacks, because it is still being opened or retired.
+    pub fn has_late_groups(&self) -> bool {
+        !self.late.lock().is_empty()
+    }
+
+    async fn install_bytes(&self, group: GroupId) -> Result<Option<u64>> {
+        let files = self.options.snapshot_files.clone();
+        let look = blocking::run("look for an install", move || Ok(snapshot_install::unfinished_bytes(&files, group)?));
+        // A stop waits for the task that keeps asking this.
+        self.options.disk.poison().unless_it_hangs(async { Ok(look.await) }).await?
     }
 
     pub(super) fn metadata_store(&self) -> &MetadataStore {
@@ -265,6 +292,10 @@ impl GroupSet {
         }
         let group = open(&self.options, &self.config, &self.network, keys, opening).await?;
         self.owners_mut(|owners| owners.insert(id, group.clone()));
+        // A group that opens late may have missed `stop`.
+        if self.is_stopping() {
+            group.stop().await;
+        }
         Ok(group)
     }
 

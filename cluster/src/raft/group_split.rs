@@ -15,6 +15,8 @@ use super::format::AppliedRecord;
 use super::group::Group;
 use super::group_keys::GroupKeys;
 use super::group_set::GroupSet;
+use super::snapshot_file::SnapshotFiles;
+use super::snapshot_install;
 use crate::blocking;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, NodeId};
@@ -106,8 +108,8 @@ impl GroupSet {
         Ok(Some(applied.membership.membership().voter_ids().map(NodeId).collect()))
     }
 
-    /// Whether a group may be opened here. It may if this disk has its state or log, or if none of `others` can write
-    /// to the range of its owners.
+    /// Whether a group may be opened here. It may if this disk has its state, log or snapshot, or if none of `others`
+    /// can write to the range of its owners.
     pub async fn has_space_for(&self, keys: &GroupKeys, others: impl IntoIterator<Item = GroupKeys>) -> Result<bool> {
         let (store, log_store) = (self.metadata_store().clone(), self.log_store().clone());
         let of_open = |others: GroupKeys| match self.find(others.group()) {
@@ -116,10 +118,10 @@ impl GroupSet {
         };
         let others: Vec<(GroupKeys, bool)> =
             others.into_iter().filter(|others| others.group() != keys.group()).map(of_open).collect();
-        let keys = keys.clone();
+        let (keys, files) = (keys.clone(), self.snapshot_files().clone());
         let look = move || {
-            let disk = Disk { view: store.snapshot(), log_store };
-            if disk.holds(&keys)? || disk.has_log(&keys)? {
+            let disk = Disk { view: store.snapshot(), log_store, files };
+            if disk.holds(&keys)? || disk.can_restore(&keys)? {
                 return Ok(true);
             }
             let Some(wanted) = keys.mapped() else { return Ok(false) };
@@ -137,6 +139,7 @@ impl GroupSet {
 struct Disk {
     view: MetadataSnapshot,
     log_store: LogStore,
+    files: SnapshotFiles,
 }
 
 impl Disk {
@@ -144,18 +147,19 @@ impl Disk {
         Ok(self.view.get(&keys.applied())?.is_some())
     }
 
-    fn has_log(&self, keys: &GroupKeys) -> Result<bool> {
+    /// Whether opening the group would make a state, from its log or by completing an install.
+    fn can_restore(&self, keys: &GroupKeys) -> Result<bool> {
         let log = self.log_store.state(keys.group().0)?;
-        Ok(log.last.is_some() || log.purged.is_some())
+        Ok(log.last.is_some() || log.purged.is_some() || snapshot_install::has_intent(&self.files, keys.group())?)
     }
 
     /// Returns the range that a group may write to: that of its state or, without a state, the one that it can get from
-    /// its log or leader.
+    /// its disk or leader.
     fn reach(&self, keys: &GroupKeys, is_open: bool) -> Result<Option<RangeRecord>> {
         if self.holds(keys)? {
             return Ok(keys.held(&self.view)?);
         }
-        Ok(match self.has_log(keys)? {
+        Ok(match self.can_restore(keys)? {
             true => keys.founded(),
             false if is_open => keys.mapped(),
             false => None,

@@ -253,7 +253,15 @@ async fn a_snapshot_for_which_there_is_no_space_does_not_fill_the_disk() {
 
     fs.set_capacity(1 << 40);
     files.write(state, &path).await.expect("writes");
-    receiver.begin(NodeId(2), GroupId::SYSTEM, vote, 3 << 20).await.expect("begins");
+    let transfer = receiver.begin(NodeId(2), GroupId::SYSTEM, vote, 3 << 20).await.expect("begins");
+
+    let block = Bytes::from(vec![7; 1 << 20]);
+    let send = |offset: u64| receiver.block(NodeId(2), GroupId::SYSTEM, transfer, offset, block.clone());
+    send(0).await.expect("is written");
+    send(0).await.expect("may come again");
+    fs.set_capacity(fs.used_bytes() + kept_back);
+    assert_eq!(send(1 << 20).await.err().map(|error| error.kind()), Some(ErrorKind::Full));
+    assert!(fs.content(&path).is_empty(), "the failed transfer keeps the disk full");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -42,6 +42,8 @@ pub struct RaftOptions {
     pub purge_interval: Duration,
     /// How long a group that is open may take until it is readable. Replaying the log of one full memtable takes seconds.
     pub start_timeout: Duration,
+    /// A snapshot of up to this size is installed within seconds, so a start waits for it.
+    pub quick_install_bytes_max: u64,
 }
 
 impl Default for RaftOptions {
@@ -58,6 +60,7 @@ impl Default for RaftOptions {
             purge_entries_min: 256,
             purge_interval: Duration::from_secs(10),
             start_timeout: Duration::from_secs(120),
+            quick_install_bytes_max: 256 << 20,
         }
     }
 }

@@ -169,7 +169,12 @@ impl Service {
 
     fn begin_snapshot(&self, from: NodeId, payload: Bytes) -> Result<Answer> {
         let begin = SnapshotBegin::from_bytes(&payload)?;
-        self.group_led_by(from, begin.group, &begin.vote)?.disk.admit(WriteFor::Storing)?;
+        let group = self.group_led_by(from, begin.group, &begin.vote)?;
+        // An install outlives a Raft core that stops, and a new transfer would replace the file that it needs after a crash.
+        if group.gate.is_installing() {
+            return Err(Error::new(ErrorKind::Unavailable, "this replica is installing a snapshot"));
+        }
+        group.disk.admit(WriteFor::Storing)?;
         if begin.file_bytes == 0 {
             self.receiver.admit(begin.group)?;
             return Ok(ready(Ok(vec![SnapshotBegun(0).to_bytes()])).boxed());

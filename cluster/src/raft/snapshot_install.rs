@@ -17,6 +17,7 @@ use super::group_keys::GroupKeys;
 use super::snapshot_file::{BlockKind, SnapshotFile, SnapshotFiles, for_each_pair};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, GroupId};
+use crate::metadata::key::GroupSpace;
 
 /// Replaces the state of the group by that of `file`, and then removes the file.
 pub async fn install(
@@ -59,12 +60,14 @@ pub async fn resume(store: &MetadataStore, keys: &Arc<GroupKeys>, files: &Snapsh
     Ok(())
 }
 
-/// Returns the size of the snapshot that `resume` would install, or 0. Blocks.
-pub fn interrupted_bytes(files: &SnapshotFiles, group: GroupId) -> engine::Result<u64> {
+/// Returns the size of the snapshot whose install is running or was interrupted. Blocks.
+pub fn unfinished_bytes(files: &SnapshotFiles, group: GroupId) -> engine::Result<Option<u64>> {
     if !has_intent(files, group)? {
-        return Ok(0);
+        return Ok(None);
     }
-    files.fs.open(&files.staging_path(group), OpenMode::Read).and_then(|file| file.bytes()).context("open snapshot")
+    // The install may have ended just now. Any other error is left to `resume`.
+    let bytes = files.fs.open(&files.staging_path(group), OpenMode::Read).and_then(|file| file.bytes());
+    Ok(Some(bytes.unwrap_or(0)))
 }
 
 async fn finish(store: &MetadataStore, keys: &Arc<GroupKeys>, files: &SnapshotFiles) -> Result<()> {
@@ -109,6 +112,11 @@ impl Install {
         let mut batch = self.store.batch();
         self.keys.of_state(&self.store.snapshot())?.delete(&mut batch);
         self.keys.of_recorded(file.range()).delete(&mut batch);
+        // The range may come a block later than the applied position. A state without it counts as having the range that
+        // the group was founded with, so a repeated install would delete the groups that were split off.
+        if let Some(range) = file.range() {
+            batch.put(&GroupSpace(file.group()).range(), &range.to_bytes());
+        }
         self.store.apply(batch)?;
         file.for_each_block(&*self.files.fs, |kind, payload| {
             let mut batch = self.store.batch();
@@ -139,7 +147,7 @@ fn intent_path(files: &SnapshotFiles, group: GroupId) -> PathBuf {
     files.directory.join(format!("group-{}.install", group.0))
 }
 
-fn has_intent(files: &SnapshotFiles, group: GroupId) -> engine::Result<bool> {
+pub fn has_intent(files: &SnapshotFiles, group: GroupId) -> engine::Result<bool> {
     match files.fs.open(&intent_path(files, group), OpenMode::Read) {
         Ok(_) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),

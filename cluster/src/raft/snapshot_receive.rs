@@ -168,13 +168,30 @@ impl SnapshotReceiver {
             (receiving.file.clone(), may_wait_until(receiving.begun, part, receiving.last_block))
         };
         let disk = self.files.disk.clone();
-        blocking::run("receive snapshot", move || {
+        let written = blocking::run("receive snapshot", move || {
             disk.check_space(block.len() as u64)?;
             file.write_at(&[IoSlice::new(&block)], offset).map_err(received)
-        })
-        .await?;
+        });
+        if let Err(error) = written.await {
+            self.abandon(from, group, transfer).await;
+            return Err(error);
+        }
         self.rate.keep_pace_until(bytes, latest).await;
         Ok(())
+    }
+
+    /// Frees the space of a transfer that has failed. A full disk refuses the next one, which would replace the file.
+    async fn abandon(&self, from: NodeId, group: GroupId, transfer: u64) {
+        let file = {
+            let mut slots = self.slots.lock();
+            let Ok(file) = slots.transfer(from, group, transfer).map(|receiving| receiving.file.clone()) else {
+                return;
+            };
+            slots.by_group.remove(&group);
+            file
+        };
+        // The caller reports the first error.
+        let _ = blocking::run("discard snapshot", move || file.truncate(0).map_err(received)).await;
     }
 
     /// Ends a transfer, and returns the verified file. Fails if blocks are missing.
@@ -198,14 +215,12 @@ impl SnapshotReceiver {
         let received = Received { receiver: self.clone(), group, vote: receiving.vote };
         let files = self.files.clone();
         let prove = move || {
-            receiving
-                .file
-                .sync_data()
-                .map_err(|error| Error::caused_by(ErrorKind::Internal, "sync snapshot", error))?;
-            let file = files.open(&files.staging_path(group))?;
-            // The disk may have filled up during a long transfer, and an install cannot be undone.
-            files.disk.check_space(receiving.bytes)?;
-            Ok(file)
+            let verified = verify(&files, group, &receiving);
+            if verified.is_err() {
+                // Frees its space, as `abandon` does.
+                let _ = receiving.file.truncate(0);
+            }
+            verified
         };
         let file = blocking::run("check snapshot", prove).await?;
         if file.group() != group {
@@ -238,7 +253,10 @@ impl SnapshotReceiver {
             };
             result.boxed().shared()
         });
-        slots.ended.insert(group, Ended { from, transfer, installed: installed.clone() });
+        // A late call of a former leader must not replace the result that the present one may ask for.
+        if slots.transfer(from, group, transfer).is_ok() {
+            slots.ended.insert(group, Ended { from, transfer, installed: installed.clone() });
+        }
         installed.map(|installed| installed.map_err(|(kind, text)| Error::new(kind, &*text))).boxed()
     }
 
@@ -250,6 +268,15 @@ impl SnapshotReceiver {
         slots.ended.remove(&group);
         Ok(Opening { receiver: self.clone(), group, is_over: false })
     }
+}
+
+/// Returns the file of a complete transfer, if it can be installed. Blocks.
+fn verify(files: &SnapshotFiles, group: GroupId, receiving: &Receiving) -> Result<SnapshotFile> {
+    receiving.file.sync_data().map_err(|error| Error::caused_by(ErrorKind::Internal, "sync snapshot", error))?;
+    let file = files.open(&files.staging_path(group))?;
+    // The disk may have filled up during a long transfer, and an install cannot be undone.
+    files.disk.check_space(receiving.bytes)?;
+    Ok(file)
 }
 
 /// Returns until when the sender of a block may be kept waiting, if `part` of the snapshot has arrived at `now`.

@@ -56,9 +56,11 @@ impl StoredReplica {
         let applied = engine.metadata_store().get(&GroupSpace(group).applied()).await?;
         let applied = applied.map(|bytes| AppliedRecord::from_bytes(&bytes)).transpose()?.unwrap_or_default();
         let log = engine.log_store();
-        let Some(end) = end_of_log(log, group).await?.max(applied.last_applied) else { return Ok(None) };
+        let log_end = end_of_log(log, group).await?;
+        let Some(end) = log_end.max(applied.last_applied) else { return Ok(None) };
         let vote = log.state(group.0)?.vote.map(|bytes| VoteRecord::from_bytes(&bytes)).transpose()?;
-        let membership = newest_membership(log, group).await?;
+        // After a crash during an install, the log is older than the state.
+        let membership = if log_end == Some(end) { newest_membership(log, group).await? } else { None };
         let membership = membership.unwrap_or_else(|| applied.membership.membership().clone());
         let sets = membership.get_joint_config().iter();
         Ok(Some(Self {
@@ -91,6 +93,10 @@ impl StoredReplica {
             Some(found) if found == position(&log_id) => return Ok(TakeOver::DoneBefore),
             Some(found) if found == end && found.term < term => {}
             _ => return Err(Error::new(ErrorKind::Conflict, context("its log does not end where the plan says"))),
+        }
+        // An install that was interrupted has not purged the log, which could not continue after a gap.
+        if end_of_log(engine.log_store(), group).await?.is_some_and(|last| position(&last) < end) {
+            engine.log_store().purge_through(group.0, end.index, LogIdRecord(self::log_id(end)).to_bytes()).await?;
         }
         // The vote of a leader that was elected.
         let vote = VoteRecord(Vote { leader_id, committed: true });

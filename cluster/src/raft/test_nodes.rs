@@ -254,6 +254,7 @@ fn quick() -> RaftOptions {
         majority_limit: Duration::from_millis(200),
         commit_limit: Duration::from_secs(5),
         start_timeout: Duration::from_secs(20),
+        quick_install_bytes_max: 0,
         ..RaftOptions::default()
     }
 }

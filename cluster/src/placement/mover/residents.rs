@@ -8,13 +8,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::future::join_all;
 use onggi_storage_engine::env::spawn;
 use tokio_util::sync::CancellationToken;
 
 use crate::client::Route;
 use crate::client::placement::Placement;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::id::GroupId;
 use crate::metadata::membership::GroupRecord;
 use crate::placement::Parts;
@@ -39,7 +40,7 @@ impl LocalGroups {
     /// Runs until `stop`.
     pub async fn run(mut self, stop: CancellationToken) {
         loop {
-            let settled = match self.settle(&BTreeSet::new()).await {
+            let settled = match self.settle().await {
                 Ok(settled) => self.finish_retirements().await.map(|()| settled),
                 Err(error) => Err(error),
             };
@@ -60,20 +61,11 @@ impl LocalGroups {
         }
     }
 
-    /// Opens and retires groups before the node serves requests. A group that would take minutes is left to `run`, and
-    /// its other replicas answer for it meanwhile.
-    pub async fn settle_at_start(&self) -> Result<Settled> {
-        let placement = self.parts.placement.now();
-        let closed: Vec<GroupId> =
-            placement.known_groups().filter(|group| self.parts.groups.find(*group).is_none()).collect();
-        self.settle(&self.parts.groups.slow_to_open(closed).await?).await
-    }
-
     /// Opens and retires all groups that are due, concurrently. When a node starts, its groups share the syncs of their
     /// elections.
-    async fn settle(&self, except: &BTreeSet<GroupId>) -> Result<Settled> {
+    pub async fn settle(&self) -> Result<Settled> {
         let placement = self.parts.placement.now();
-        let of_owners = placement.known_groups().filter(|group| *group != GroupId::SYSTEM && !except.contains(group));
+        let of_owners = placement.known_groups().filter(|group| *group != GroupId::SYSTEM);
         // There are many groups, and opening one takes much memory, so nothing is started for a group that needs no
         // change.
         let of_owners = of_owners.filter(|group| !self.is_at_rest(&placement, *group));
@@ -97,8 +89,7 @@ impl LocalGroups {
             return self.open(group, placement).await;
         }
         if is_open && self.lives_elsewhere(placement, group) && self.lives_elsewhere_now(group).await? {
-            self.parts.groups.retire(placement.keys_of(group)).await?;
-            tracing::info!(group = group.0, "a group moved away");
+            self.retire(group, placement).await?;
         }
         // A split may not be published, and not be applied here.
         let comes_perhaps = !is_open && !placement.groups.contains_key(&group);
@@ -113,13 +104,23 @@ impl LocalGroups {
             tracing::debug!(group = group.0, "a group waits for the one that it was split from");
             return Ok(Settled::Waiting);
         }
-        let opened = self.parts.groups.open_member(keys).await?;
-        tracing::info!(group = group.0, "opened a group on this node");
-        let parent = placement.splits.get(&group).and_then(|split| self.parts.groups.find(split.parent));
-        if opened.is_new() && parent.is_some_and(|parent| parent.is_leader()) {
-            spawn(async move { opened.stand_first().await });
-        }
+        let (groups, parent) = (self.parts.groups.clone(), placement.splits.get(&group).map(|split| split.parent));
+        let open = async move {
+            let opened = groups.open_member(keys).await?;
+            tracing::info!(group = group.0, "opened a group on this node");
+            if opened.is_new() && parent.and_then(|parent| groups.find(parent)).is_some_and(|parent| parent.is_leader())
+            {
+                spawn(async move { opened.stand_first().await });
+            }
+            Ok::<(), Error>(())
+        };
+        self.parts.groups.now_or_late(group, open.boxed()).await?;
         Ok(Settled::All)
+    }
+
+    async fn retire(&self, group: GroupId, placement: &Placement) -> Result<()> {
+        let (groups, keys) = (self.parts.groups.clone(), placement.keys_of(group));
+        self.parts.groups.now_or_late(group, async move { groups.retire(keys).await }.boxed()).await
     }
 
     async fn is_due(&self, placement: &Placement, group: GroupId) -> Result<bool> {
@@ -131,7 +132,7 @@ impl LocalGroups {
         Ok(voters.is_some_and(|voters| voters.contains(&self.parts.node)))
     }
 
-    /// Each group is checked once after it has moved away.
+    /// Each group that has moved away is checked until nothing of it is left.
     async fn finish_retirements(&mut self) -> Result<()> {
         let placement = self.parts.placement.now();
         let elsewhere: BTreeSet<GroupId> = placement
@@ -147,11 +148,10 @@ impl LocalGroups {
                 continue;
             }
             if self.parts.groups.has_leftovers(group).await? {
-                if !self.lives_elsewhere_now(group).await? {
-                    continue;
+                if self.lives_elsewhere_now(group).await? {
+                    self.retire(group, &placement).await?;
                 }
-                self.parts.groups.retire(placement.keys_of(group)).await?;
-                tracing::info!(group = group.0, "deleted what a crash had left of a group that moved away");
+                continue;
             }
             // A replica of its parent that lags may still write the group's first state.
             if !placement.splits.contains_key(&group) {
