@@ -145,6 +145,17 @@ impl From<KeyFault> for Error {
 }
 
 impl Error {
+    /// For a body that comes from stored data: if it breaks off, that is no fault of the client.
+    pub(crate) fn of_source(self) -> Self {
+        match self {
+            Self::Body(source) => match source.downcast::<onggi_cluster::Error>() {
+                Ok(cluster) => Self::Cluster(*cluster),
+                Err(source) => source.downcast::<Self>().map_or(Self::Vanished, |error| *error),
+            },
+            error => error,
+        }
+    }
+
     pub(super) fn unexpected(outcome: Outcome) -> Self {
         Self::UnexpectedOutcome(Box::new(outcome))
     }

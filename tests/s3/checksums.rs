@@ -3,6 +3,7 @@
 use aws_sdk_s3::primitives::ByteStream;
 use aws_sdk_s3::types::{
     ChecksumAlgorithm, ChecksumMode, ChecksumType, CompletedMultipartUpload, CompletedPart, ObjectAttributes,
+    ServerSideEncryption,
 };
 
 use crate::support::{SharedClient, code, pattern, test_bucket};
@@ -202,6 +203,24 @@ async fn a_composite_checksum_is_of_the_parts() {
     assert!(parts.parts().iter().all(|part| part.checksum_sha256().is_some()));
     let got = client.get_object().bucket(&bucket).key("k").checksum_mode(ChecksumMode::Enabled).send().await.unwrap();
     assert!(got.body.collect().await.unwrap().into_bytes() == bodies.concat());
+}
+
+/// Another encryption makes the copy write the bytes again, as another owner or a spread bucket does.
+#[tokio::test]
+async fn a_copy_in_one_part_keeps_the_algorithm_of_a_composite_checksum() {
+    let (client, bucket, bodies) = multipart(ChecksumAlgorithm::Sha256, None).await;
+    let put = || client.put_object().bucket(&bucket).key("whole").body(bodies.concat().into());
+    let copy = client.copy_object().bucket(&bucket).key("copy").copy_source(format!("{bucket}/k"));
+    let copy = copy.server_side_encryption(ServerSideEncryption::Aes256);
+
+    let whole = put().checksum_algorithm(ChecksumAlgorithm::Sha256).send().await.unwrap();
+    let copied = copy.clone().send().await.unwrap().copy_object_result.unwrap();
+    assert_eq!((copied.e_tag(), copied.checksum_type()), (whole.e_tag(), Some(&ChecksumType::FullObject)));
+    assert_eq!(copied.checksum_sha256.unwrap(), whole.checksum_sha256.unwrap());
+
+    let whole = put().checksum_algorithm(ChecksumAlgorithm::Crc32).send().await.unwrap();
+    let copied = copy.checksum_algorithm(ChecksumAlgorithm::Crc32).send().await.unwrap().copy_object_result.unwrap();
+    assert_eq!(copied.checksum_crc32.unwrap(), whole.checksum_crc32.unwrap());
 }
 
 #[tokio::test]

@@ -12,7 +12,6 @@ use onggi_storage_engine::env::spawn;
 use crate::access::standing;
 use crate::drive::actor::Actor;
 use crate::drive::attributes::Attributes;
-use crate::drive::concatenation::of_source;
 use crate::drive::entries::Entry;
 use crate::drive::new_file::{FileClaims, FileTarget};
 use crate::drive::revisions::StoredFile;
@@ -120,7 +119,7 @@ impl DriveService {
         };
         let claims = FileClaims { bytes: Some(revision.bytes), content_hash: revision.content_hash, md5: None };
         let pieces = self.read_file(file, 0..revision.bytes).await?.into_pieces();
-        Ok(self.put_file(to, target, claims, pieces).await.map_err(of_source)?.into())
+        Ok(self.put_file(to, target, claims, pieces).await.map_err(Error::of_source)?.into())
     }
 
     async fn leave_source(&self, crossing: &Crossing, state: u64) -> Result<()> {

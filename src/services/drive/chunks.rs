@@ -18,7 +18,6 @@ use onggi_storage_engine::format::Record as _;
 
 use crate::drive::DriveService;
 use crate::drive::actor::Actor;
-use crate::drive::concatenation::of_source;
 use crate::drive::content_hash::ContentHash;
 use crate::drive::new_file::{FileClaims, FileTarget};
 use crate::drive::session::{NewSession, Piece, Pieces, Session, append_of, running_hash};
@@ -219,7 +218,7 @@ impl DriveService {
         let copied = async {
             let empty = self.session(&to, copy).await?;
             if let Some(error) = self.append(&to, &empty, Piece::new(0, None, pieces)).await?.broke_off {
-                return Err(of_source(error));
+                return Err(error.of_source());
             }
             let full = self.session(&to, copy).await?;
             claims.check(&running_hash(&full.record)?.finish())?;

@@ -91,7 +91,7 @@ impl DriveService {
             .boxed();
         match self.append(actor, whole, Piece::new(0, None, pieces)).await?.broke_off {
             None => Ok(()),
-            Some(error) => Err(of_source(error)),
+            Some(error) => Err(error.of_source()),
         }
     }
 
@@ -128,17 +128,6 @@ impl DriveService {
             Err(Error::Refused(Refusal::NoSuchSession | Refusal::SessionClosed)) => Ok(()),
             released => released.map(drop),
         }
-    }
-}
-
-/// The error comes from stored data that could not be read, not from the client's body.
-pub(super) fn of_source(error: Error) -> Error {
-    match error {
-        Error::Body(source) => match source.downcast::<onggi_cluster::Error>() {
-            Ok(cluster) => Error::Cluster(*cluster),
-            Err(source) => source.downcast::<Error>().map_or(Error::Vanished, |error| *error),
-        },
-        error => error,
     }
 }
 

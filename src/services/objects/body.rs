@@ -45,6 +45,8 @@ pub enum ChecksumClaim {
     Value(Checksum),
     /// The value comes after the bytes.
     Trailer(ChecksumAlgorithm),
+    /// No value is known, as in a copy: it is only computed.
+    Algorithm(ChecksumAlgorithm),
 }
 
 impl ChecksumClaim {
@@ -52,7 +54,7 @@ impl ChecksumClaim {
         match self {
             Self::None => None,
             Self::Value(checksum) => Some(checksum.algorithm),
-            Self::Trailer(algorithm) => Some(*algorithm),
+            Self::Trailer(algorithm) | Self::Algorithm(algorithm) => Some(*algorithm),
         }
     }
 }
@@ -296,7 +298,7 @@ fn verify(claims: &BodyClaims, trailer: Option<&Checksum>, digests: &Digests) ->
         return Err(Error::DigestMismatch(Digest::ContentMd5));
     }
     let claimed = match &claims.checksum {
-        ChecksumClaim::None => return Ok(()),
+        ChecksumClaim::None | ChecksumClaim::Algorithm(_) => return Ok(()),
         ChecksumClaim::Value(checksum) => Some(checksum),
         ChecksumClaim::Trailer(_) => trailer,
     };

@@ -15,7 +15,7 @@ use onggi_cluster::metadata::owner_change::OwnerChange;
 
 use super::{ObjectService, PutOptions, Written, check_lock};
 use crate::buckets::lifecycle;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::metadata_access::InBucket;
 use crate::objects::body::ChecksumClaim;
 use crate::objects::bucket_view;
@@ -57,10 +57,6 @@ impl ObjectService {
                 Some(ObjectHeaders { website_redirect_location: options.redirect.take(), ..existing.clone() });
         }
         let admitted = self.admit(principal, &target, &options.condition, Some(source.object.bytes)).await?;
-        let checksum = match options.checksum {
-            Some(algorithm) => Some(self.checksum(source, algorithm).await?),
-            None => None,
-        };
         let is_drive = bucket_view::is_drive(&admitted.bucket) || bucket_view::is_drive(&source.bucket);
         let keeps_key = source.is_of(principal) && !is_drive;
         let may_share = admitted.owner == source.owner && !is_drive;
@@ -81,8 +77,12 @@ impl ObjectService {
             && self.data.has_earlier_keys();
         if !shares || is_renewed {
             let options = CopyOptions { encryption, ..options };
-            return self.copy_bytes(principal, source, admitted, target.key, options, checksum).await;
+            return self.copy_bytes(principal, source, admitted, target.key, options).await;
         }
+        let checksum = match options.checksum {
+            Some(algorithm) => Some(self.checksum(source, algorithm).await?),
+            None => None,
+        };
         let InBucket { owner, bucket, found: rules } = admitted;
         let (acl, storage_class) = (options.acl, options.storage_class);
         let mut of_version = VersionOptions { acl, storage_class, customer_key, ..VersionOptions::default() };
@@ -136,13 +136,16 @@ impl ObjectService {
         admitted: InBucket<Option<LifecycleRecord>>,
         key: ObjectKey,
         options: CopyOptions,
-        checksum: Option<Checksum>,
     ) -> Result<Written> {
         // The copy is accepted without a checksum, because stored data is verified when it is read.
         check_lock(&admitted.bucket, options.lock, true)?;
         let bytes = source.object.bytes;
-        let of_all = |checksum: &&Checksum| checksum.kind == ChecksumType::FullObject;
-        let checksum = checksum.or_else(|| source.object.checksum.as_ref().filter(of_all).cloned());
+        // As on AWS, a copy in one part keeps the algorithm of a composite checksum.
+        let of_source = source.object.checksum.as_ref().map(|checksum| checksum.algorithm);
+        let checksum = options.checksum.or(of_source).map(|algorithm| match stored_checksum(source, algorithm) {
+            Some(stored) => ChecksumClaim::Value(stored),
+            None => ChecksumClaim::Algorithm(algorithm),
+        });
         let put = PutOptions {
             headers: options.headers.unwrap_or_else(|| source.object.headers.clone()),
             tags: options.tags.unwrap_or_else(|| source.object.tags.clone()),
@@ -155,18 +158,15 @@ impl ObjectService {
             origin: None,
         };
         let mut body = self.read(source, 0..bytes).await?.into_body(bytes);
-        body.claims.checksum = checksum.map_or(ChecksumClaim::None, ChecksumClaim::Value);
+        body.claims.checksum = checksum.unwrap_or_default();
         // Boxed, because the future of a copy would otherwise contain that of a PUT.
-        Box::pin(self.store(principal, admitted, key, put, body)).await
+        Box::pin(self.store(principal, admitted, key, put, body)).await.map_err(Error::of_source)
     }
 
     /// Returns the stored checksum of the whole object, or computes it by reading all data.
     async fn checksum(&self, found: &FoundObject, algorithm: ChecksumAlgorithm) -> Result<Checksum> {
-        let stored = found.object.checksum.as_ref();
-        let is_stored =
-            |checksum: &&Checksum| checksum.algorithm == algorithm && checksum.kind == ChecksumType::FullObject;
-        if let Some(checksum) = stored.filter(is_stored) {
-            return Ok(checksum.clone());
+        if let Some(checksum) = stored_checksum(found, algorithm) {
+            return Ok(checksum);
         }
         let bytes = self.read(found, 0..found.object.bytes).await?;
         let mut hasher = ChecksumHasher::new(algorithm);
@@ -177,4 +177,9 @@ impl ObjectService {
         }
         Ok(hasher.finish())
     }
+}
+
+fn stored_checksum(found: &FoundObject, algorithm: ChecksumAlgorithm) -> Option<Checksum> {
+    let stored = found.object.checksum.clone();
+    stored.filter(|checksum| checksum.algorithm == algorithm && checksum.kind == ChecksumType::FullObject)
 }

@@ -237,7 +237,7 @@ impl MultipartService {
     ) -> Result<StoredPart> {
         let bytes = range.end - range.start;
         let body = self.objects.read(source, range).await?.into_body(bytes);
-        self.put_part(principal, target, number, customer_key, body).await
+        self.put_part(principal, target, number, customer_key, body).await.map_err(Error::of_source)
     }
 
     /// Completes the upload once. A repeated request gets the same response, without the expiry. If the request is
