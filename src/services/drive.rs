@@ -189,6 +189,13 @@ fn changed(outcome: Outcome) -> Result<EntryChanged> {
     }
 }
 
+impl Principal {
+    /// Returns the key of the user's drive. Private, because a bucket may have another one.
+    fn owner_key(&self) -> OwnerKey {
+        self.user.owner_key()
+    }
+}
+
 fn space(owner: OwnerKey, bucket: BucketId) -> TreeSpace {
     TreeSpace(BucketSpace::new(owner, bucket))
 }

@@ -206,7 +206,7 @@ impl MetadataAccess {
     }
 
     /// Returns the key under which the user has the bucket, if there is such a bucket.
-    pub fn key_of_name(&self, user: UserId, name: &BucketName) -> BoxFuture<'_, Result<OwnerKey>> {
+    fn key_of_name(&self, user: UserId, name: &BucketName) -> BoxFuture<'_, Result<OwnerKey>> {
         let (is_drive, name) = (name.is_of_drive(), name.as_str().to_owned());
         Box::pin(async move {
             let (now, sought) = (Instant::now(), name.clone());
@@ -253,9 +253,9 @@ impl MetadataAccess {
         Box::pin(async move {
             let owner = match bucket {
                 Some(name) => self.key_of_name(principal.user, name).await?,
-                None => principal.owner_key(),
+                None => principal.user.owner_key(),
             };
-            Ok(self.client.bytes_beside(principal.owner_key(), owner, principal.quota_bytes.unwrap_or(0)).await?)
+            Ok(self.client.bytes_beside(principal.user.owner_key(), owner, principal.quota_bytes.unwrap_or(0)).await?)
         })
     }
 

@@ -144,7 +144,10 @@ impl RegionReceiver {
 impl RegionLink for VersionReceiver {
     fn call(&self, _region: &str, call: RegionCall) -> BoxFuture<'static, Result<Bytes>> {
         let (receiver, RegionCall { method, head, body }) = (self.clone(), call);
-        let body: ContentStream = body.map_or_else(|| Box::pin(stream::empty()) as _, |body| body.pieces);
+        let body: ContentStream = match body {
+            Some(body) => body.pieces,
+            None => Box::pin(stream::empty()),
+        };
         Box::pin(async move { receiver.answer(method, head, body).await })
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use onggi_cluster::id::{OwnerKey, UserId};
+use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::account::iam::{IamKind, IamUserRecord};
 use onggi_cluster::metadata::object::Pairs;
@@ -119,11 +119,6 @@ impl Principal {
             }
         }
         facts
-    }
-
-    /// Returns the key of the user's drive and sign-ins. A bucket may have another one.
-    pub fn owner_key(&self) -> OwnerKey {
-        self.user.owner_key()
     }
 }
 
