@@ -60,8 +60,8 @@ use onggi_base::memory::MemoryPlan;
 use onggi_base::observability::logging;
 use onggi_base::observability::metrics::Metrics;
 use onggi_base::proxies::Proxies;
-use onggi_cluster::ThisHost;
 use onggi_cluster::peer::LocalNodes;
+use onggi_cluster::{SpreadBuckets, ThisHost};
 use onggi_gateway::access_log::Observers;
 use onggi_gateway::extension::Extension;
 use onggi_gateway::front::Front;
@@ -288,7 +288,7 @@ impl Node {
     }
 
     async fn start_host(
-        parts: HostParts,
+        mut parts: HostParts,
         directories: Directories,
         join_token: Option<Secret>,
         s3: Listener,
@@ -317,6 +317,11 @@ impl Node {
                 }
             }
             member::join_if_asked(&config, first, bound, join_token.as_ref()).await?;
+            // A new cluster takes requests before it has added its other disks, and a bucket never gets another key.
+            let founds_with_disks = config.cluster.join.is_empty() && directories.new.len() > 1;
+            if founds_with_disks && config.cluster.spread_buckets == SpreadBuckets::Auto {
+                parts.config.cluster.spread_buckets = SpreadBuckets::Always;
+            }
         } else if let (Some(first), Some(token)) = (directories.members.first(), &join_token) {
             member::check_invited_by_own_cluster(&config, first, token)?;
         }

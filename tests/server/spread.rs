@@ -162,3 +162,17 @@ async fn a_user_in_two_groups_lists_copies_keeps_the_quota_is_restored_and_delet
         list["groups"].as_array().unwrap().iter().all(|group| group["users"] == 0 && group["bytes"] == 0)
     });
 }
+
+#[test]
+fn a_bucket_that_is_declared_for_the_first_start_on_two_disks_is_spread() {
+    let directory = TempDir::new().unwrap();
+    let data_dir = directory.path().join("a");
+    let mut command = server(&data_dir);
+    command.arg("--data-dir").arg(directory.path().join("b")).args(["--set", "cluster.groups=1"]);
+    command.env("ONGGI_ROOT_ACCESS_KEY", ACCESS_KEY).env("ONGGI_ROOT_SECRET_KEY", SECRET_KEY);
+    command.env("ONGGI_SETUP", "[buckets.site]\npublic_read = true").env_remove("ONGGI_CLUSTER_SPREAD_BUCKETS");
+    let node = Node::run(command, &data_dir);
+    node.wait_until("the bucket has a key of its own", &["group", "list"], |list| {
+        list["groups"][0]["spread_buckets"] == json!(["site"])
+    });
+}
