@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
 use onggi_storage_engine::disk::WriteFor;
+use onggi_storage_engine::env::spawn;
 use onggi_storage_engine::format::Record;
 use openraft::errors::RaftError;
 use openraft::raft::AppendEntriesResponse;
