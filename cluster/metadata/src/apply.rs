@@ -24,7 +24,7 @@ use crate::tree::apply::{Begin, member};
 use crate::upload::apply::{At, NewUpload};
 use crate::view::MetadataView;
 use crate::{
-    account, acl, backup, lifecycle, membership, named_key, object, region, replication, tree, upload, usage, volume,
+    account, acl, backup, lifecycle, membership, named_key, object, region, replication, tree, upload, volume,
 };
 
 mod applier;
@@ -261,10 +261,7 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
         OwnerChange::CreateSpreadBucket { bucket, name, location, object_lock } => {
             bucket::apply::create_spread(draft, BucketSpace::new(owner, *bucket), name, location, *object_lock)
         }
-        OwnerChange::ForgetUsage => {
-            usage::forget(draft, owner)?;
-            Ok(Outcome::Done)
-        }
+        OwnerChange::ForgetUsage => bucket::apply::forget_key(draft, owner),
         OwnerChange::DeleteBucket { bucket } => bucket::apply::delete(draft, owner, *bucket),
         OwnerChange::DropBucket { bucket } => bucket::removal::drop_bucket(draft, owner, *bucket),
         OwnerChange::ClearBucket(clear) => bucket::removal::clear(draft, owner, clear),

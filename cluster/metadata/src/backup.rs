@@ -391,6 +391,8 @@ pub(crate) fn change_owner(draft: &mut Draft<'_>, owner: OwnerKey, change: &Rest
             rows.iter().for_each(|row| draft.put_stored(row.key.to_vec(), row.value.clone()));
             payloads.iter().for_each(|inline| draft.put_inline(inline.blob, inline.payload.clone()));
             draft.has_seen(*clock);
+            // Root may have had a total in this cluster.
+            bucket::quota::forget_total(draft, owner)?;
         }
     }
     Ok(Outcome::Done)

@@ -33,7 +33,7 @@ pub enum OwnerChange {
     /// Needs format level 3. Like the two above, under the key that the system group has assigned to `bucket`.
     #[tag(120)]
     CreateSpreadBucket { bucket: BucketId, name: String, location: String, object_lock: bool },
-    /// Needs format level 3. Deletes the usage history under a key that has no bucket.
+    /// Needs format level 3. Deletes the usage history and the counters under a key that has no bucket.
     #[tag(121)]
     ForgetUsage,
     #[tag(2)]

@@ -12,7 +12,7 @@ use crate::bucket;
 use crate::error::Result;
 use crate::field::{Field, Record};
 use crate::id::{BucketId, OwnerKey, UserId};
-use crate::key::{OwnerSpace, SystemSpace};
+use crate::key::{BucketSpace, OwnerSpace, SystemSpace};
 use crate::membership::RangeRecord;
 use crate::membership::partition_map::PartitionMap;
 use crate::view::{KeyRange, MetadataView, record};
@@ -121,6 +121,12 @@ pub fn keys_in(view: &dyn MetadataView, range: RangeRecord) -> Result<Vec<OwnerK
         from = OwnerSpace(owner).all().to;
     }
     Ok(keys)
+}
+
+/// Returns the part of `window` that this group has, for the user of a bucket.
+pub(crate) fn keys_here(draft: &Draft<'_>, space: BucketSpace) -> RangeRecord {
+    let window = window(space.bucket.user_key(space.owner));
+    draft.range.and_then(|range| range.intersection(&window)).unwrap_or(window)
 }
 
 /// Assigns the next key of a user, and returns the id of its bucket. `None`: the user has no further key.

@@ -3,6 +3,8 @@
 //! days without a change cost nothing.
 //! Cost: that first change, and a history, are linear in the owner's buckets.
 
+use std::collections::BTreeMap;
+
 use onggi_storage_engine::format::Level;
 
 use crate::apply::Draft;
@@ -25,6 +27,14 @@ pub struct UsageRecord {
     pub last_day: u64,
     /// Bytes of those that are not empty.
     pub buckets: Vec<(BucketId, u64)>,
+}
+
+/// What deleted spread buckets had together, so that they leave one record in a group and not some for each.
+#[derive(Clone, Debug, Default, PartialEq, Field, Record)]
+#[record("deleted usage record")]
+pub struct DeletedUsageRecord {
+    /// The days that ended with any bytes, in order, and these bytes.
+    pub days: Vec<(u64, u64)>,
 }
 
 /// Bytes at the end of each day from `first_day` on. The last ones are those of now.
@@ -55,22 +65,26 @@ impl History {
     }
 }
 
-/// Deletes the history and the total under a key, unless it has a bucket.
-pub(crate) fn forget(draft: &mut Draft<'_>, owner: OwnerKey) -> Result<()> {
-    if query::buckets(draft.view(), owner, "", None, 1)?.is_empty() {
-        draft.delete_step(&OwnerSpace(owner).usages())?;
-        draft.delete_if_present(OwnerSpace(owner).total())?;
+/// Adds the history of a key that has lost its bucket to the `DeletedUsageRecord` under `to`, which may be the same key.
+pub(crate) fn hand_over(draft: &mut Draft<'_>, from: OwnerKey, to: OwnerKey) -> Result<()> {
+    let History { first_day, bytes, .. } = history(draft.view(), from, draft.time_ms, DAYS)?;
+    forget(draft, from)?;
+    if bytes.iter().all(|bytes| *bytes == 0) {
+        return Ok(());
     }
+    let (today, mut days) = (draft.time_ms / DAY_MS, deleted_days(draft.view(), to)?);
+    for (day, bytes) in (first_day..).zip(bytes) {
+        *days.entry(day).or_default() += bytes;
+    }
+    let days = days.into_iter().filter(|(day, bytes)| *bytes > 0 && day.abs_diff(today) < DAYS).collect();
+    draft.put(OwnerSpace(to).deleted_usage(), &DeletedUsageRecord { days });
     Ok(())
 }
 
-/// Deletes the history under a key if no day ended with any bytes.
-pub(crate) fn forget_if_empty(draft: &mut Draft<'_>, owner: OwnerKey) -> Result<()> {
-    let past: Vec<UsageRecord> = membership::query::records(draft.view(), &OwnerSpace(owner).usages())?;
-    if past.iter().all(|usage| usage.buckets.is_empty()) {
-        draft.delete_step(&OwnerSpace(owner).usages())?;
-    }
-    Ok(())
+/// Deletes the history under a key.
+pub(crate) fn forget(draft: &mut Draft<'_>, owner: OwnerKey) -> Result<()> {
+    draft.delete_step(&OwnerSpace(owner).usages())?;
+    draft.delete_if_present(OwnerSpace(owner).deleted_usage())
 }
 
 /// Call it before the counters of a bucket are written. The caller writes `record`.
@@ -96,20 +110,28 @@ pub fn history(view: &dyn MetadataView, owner: OwnerKey, now_ms: u64, days: u64)
     let mut past: Vec<UsageRecord> = membership::query::records(view, &OwnerSpace(owner).usages())?;
     past.retain(|usage| usage.last_day < today);
     past.sort_by_key(|usage| usage.last_day);
-    let known_from = past.iter().map(|usage| usage.first_day).chain(changed_day).fold(today, u64::min);
+    let deleted = deleted_days(view, owner)?;
+    let before_deleted = deleted.keys().next().map(|day| day.saturating_sub(1));
+    let known_from = past.iter().map(|usage| usage.first_day).chain(changed_day).chain(before_deleted);
+    let known_from = known_from.fold(today, u64::min);
     let first_day = known_from.max((today + 1).saturating_sub(days.clamp(1, DAYS)));
     let mut history = History { first_day, bytes: Vec::new(), buckets: Vec::new() };
     history.buckets.extend(now.iter().map(|(name, ..)| (name.clone(), Vec::new())));
     let current: Vec<_> = now.iter().map(|(_, bucket, bytes)| (*bucket, *bytes)).collect();
     for day in first_day..=today {
         let then = past.iter().find(|usage| usage.last_day >= day).map_or(&current, |usage| &usage.buckets);
-        let then: std::collections::BTreeMap<BucketId, u64> = then.iter().copied().collect();
-        history.bytes.push(then.values().sum());
+        let then: BTreeMap<BucketId, u64> = then.iter().copied().collect();
+        history.bytes.push(then.values().chain(deleted.get(&day)).sum());
         for ((_, bytes), (bucket, _)) in history.buckets.iter_mut().zip(&current) {
             bytes.push(then.get(bucket).copied().unwrap_or(0));
         }
     }
     Ok(history)
+}
+
+fn deleted_days(view: &dyn MetadataView, owner: OwnerKey) -> Result<BTreeMap<u64, u64>> {
+    let deleted: DeletedUsageRecord = record(view, &OwnerSpace(owner).deleted_usage())?.unwrap_or_default();
+    Ok(deleted.days.into_iter().collect())
 }
 
 fn bytes_now(view: &dyn MetadataView, owner: OwnerKey) -> Result<Vec<(String, BucketId, u64)>> {

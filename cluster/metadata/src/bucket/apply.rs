@@ -1,18 +1,18 @@
 //! Buckets in their owner's group: creation, deletion, and changes of single tags.
-//! Cost: DeleteBucket is linear in the uploads, parts and remembered answers that are left, up to a limit for each.
+//! Cost: DeleteBucket is linear in the uploads, parts, events and remembered answers that are left, up to a limit for each.
 
 use onggi_storage_engine::format::Level;
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::draft::BucketDraft;
-use crate::bucket::{BucketRecord, Counters, OwnerRecord, Versioning, query};
+use crate::bucket::{BucketRecord, Counters, OwnerRecord, Versioning, query, quota};
 use crate::id::{BucketId, OwnerKey};
 use crate::key::{BucketSpace, OwnerSpace};
 use crate::object::{self, Pairs};
 use crate::outcome::{Outcome, Refusal};
 use crate::upload::query::ListUploads;
 use crate::view::first_keys;
-use crate::{replication, upload, usage};
+use crate::{notification, replication, spread, upload, usage};
 
 /// Uploads and parts that DeleteBucket aborts by itself. A bucket with more counts as not empty, so that one log entry
 /// has a bounded size.
@@ -70,6 +70,7 @@ pub(crate) fn create_spread(
         if !space.bucket.is_spread() || draft.exists(&place)? || draft.exists(&space.dropped())? {
             return Err(Refusal::StaleReservation.into());
         }
+        quota::keep_total_of_many(draft, space)?;
         // The bucket gets the next number.
         draft.put(place, &OwnerRecord { last_bucket: space.bucket.0 - 1, ..OwnerRecord::default() });
     }
@@ -79,13 +80,28 @@ pub(crate) fn create_spread(
     }
 }
 
-/// Frees the key of a spread bucket that was just deleted. What stays is its usage on earlier days, and its waiting events.
+/// Clears the key of a spread bucket that was just deleted. Its usage on earlier days goes to the user's first key here.
 pub(crate) fn leave_key(draft: &mut Draft<'_>, space: BucketSpace) -> Decision<()> {
     if space.bucket.is_spread() {
+        let first = spread::keys_here(draft, space).first;
         draft.delete(OwnerSpace(space.owner).owner());
-        usage::forget_if_empty(draft, space.owner)?;
+        usage::hand_over(draft, space.owner, first)?;
     }
     Ok(())
+}
+
+/// Deletes what earlier buckets have left under a key, except events that still wait. Does nothing if it has a bucket.
+pub(crate) fn forget_key(draft: &mut Draft<'_>, owner: OwnerKey) -> Decision<Outcome> {
+    if query::buckets(draft.view(), owner, "", None, 1)?.is_empty() {
+        usage::forget(draft, owner)?;
+        draft.delete_if_present(OwnerSpace(owner).total())?;
+        for (target, counts) in notification::query::event_counts(draft.view(), owner)? {
+            if counts.waiting == 0 {
+                draft.delete(OwnerSpace(owner).event_counts(&target));
+            }
+        }
+    }
+    Ok(Outcome::Done)
 }
 
 /// Refused while a version or delete marker is left. Uploads in progress are aborted. After `Purged`, the caller
@@ -100,6 +116,7 @@ pub(crate) fn delete(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId) -
     if !object::rename::forget_all(&mut bucket)?
         || !replication::apply::forget_bucket(&mut bucket)?
         || !forget_completed_uploads(&mut bucket)?
+        || !notification::apply::hand_over(bucket.draft, space)?
     {
         return Ok(Outcome::Purged { more: true });
     }

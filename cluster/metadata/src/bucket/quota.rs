@@ -1,5 +1,5 @@
 //! Quota: the bytes that a user has in one group, under all keys there (docs/internals/partitions.md).
-//! Owns: the cached total, which exists only for users with a quota.
+//! Owns: the cached total, which exists only for users with a quota or with many keys.
 //! Cost: without a total for the group's present range, counting is linear in the user's keys.
 //! Invariant: a total that ends with the user's last key in the group is exact.
 
@@ -9,14 +9,17 @@ use crate::apply::{Decision, Draft};
 use crate::bucket::OwnerRecord;
 use crate::error::Result;
 use crate::field::{Field, Record};
-use crate::id::OwnerKey;
+use crate::id::{BucketId, OwnerKey};
 use crate::key::{BucketSpace, OwnerSpace};
 use crate::membership::RangeRecord;
 use crate::outcome::Refusal;
-use crate::spread;
+use crate::spread::{self, keys_here};
 use crate::view::{MetadataView, record};
 
-/// The bytes of a user from the key of this record up to `last`. A split changes that range, which outdates the record.
+/// A user with more keys has a total even without a quota. A refused write stores nothing, so each would count them all.
+const UNCOUNTED_KEYS_MAX: u64 = 32;
+
+/// The bytes of a user from the key of this record up to `last`. It is outdated if the group's range ends elsewhere.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
 #[record("total record")]
 pub struct TotalRecord {
@@ -55,14 +58,42 @@ pub(crate) fn count(draft: &mut Draft<'_>, space: BucketSpace, added: i64, quota
     if quota_bytes.is_some_and(|quota_bytes| bytes > quota_bytes) {
         return Err(Refusal::QuotaExceeded.into());
     }
-    match bytes {
-        0 => draft.delete(place),
-        bytes => draft.put(place, &TotalRecord { last: keys.last, bytes }),
+    draft.put(place, &TotalRecord { last: keys.last, bytes });
+    Ok(())
+}
+
+/// Call it when a spread bucket is created.
+pub(crate) fn keep_total_of_many(draft: &mut Draft<'_>, space: BucketSpace) -> Result<()> {
+    if draft.level >= Level(3) && space.bucket > BucketId::spread(UNCOUNTED_KEYS_MAX) {
+        let (keys, bytes) = (keys_here(draft, space), used(draft, space)?);
+        draft.put(OwnerSpace(keys.first).total(), &TotalRecord { last: keys.last, bytes });
     }
     Ok(())
 }
 
-fn keys_here(draft: &Draft<'_>, space: BucketSpace) -> RangeRecord {
-    let window = spread::window(space.bucket.user_key(space.owner));
-    draft.range.and_then(|range| range.intersection(&window)).unwrap_or(window)
+/// Deletes the total that covers `owner`. Call it when rows are written there without being counted.
+pub(crate) fn forget_total(draft: &mut Draft<'_>, owner: OwnerKey) -> Result<()> {
+    let Some(user_key) = spread::user_key_at(owner) else { return Ok(()) };
+    let first = draft.range.map_or(user_key, |range| range.first.max(user_key));
+    draft.delete_if_present(OwnerSpace(first).total())
+}
+
+/// Returns the totals of both halves, each with its place, if a split of `range` divides a user who has a total.
+pub(crate) fn divide(
+    view: &dyn MetadataView,
+    range: RangeRecord,
+    boundary: OwnerKey,
+) -> Result<Vec<(Vec<u8>, TotalRecord)>> {
+    let mut totals = Vec::new();
+    if let Some(user_key) = spread::user_key_at(boundary)
+        && let Some(keys) = range.intersection(&spread::window(user_key))
+        && keys.first < boundary
+        && view.get(&OwnerSpace(keys.first).total())?.is_some()
+    {
+        for half in [RangeRecord { last: OwnerKey(boundary.0 - 1), ..keys }, RangeRecord { first: boundary, ..keys }] {
+            let total = TotalRecord { last: half.last, bytes: bytes_in(view, user_key, half)? };
+            totals.push((OwnerSpace(half.first).total(), total));
+        }
+    }
+    Ok(totals)
 }

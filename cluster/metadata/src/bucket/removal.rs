@@ -19,8 +19,8 @@ use crate::key::{self, BucketKey, BucketSpace, Key, OwnerSpace, TreeKey};
 use crate::object::{self, Content, VersionKind, VersionRecord};
 use crate::outcome::Outcome;
 use crate::tree::{EntryKind, EntryRecord, RevisionRecord, SessionRecord, TrashRecord};
-use crate::upload;
 use crate::view::KeyRange;
+use crate::{notification, upload};
 
 /// Limit of one command, whatever `limit` it has.
 const ROWS_MAX: u32 = 10_000;
@@ -35,7 +35,7 @@ pub(crate) fn drop_bucket(draft: &mut Draft<'_>, owner: OwnerKey, bucket: Bucket
     }
     let mut bucket = BucketDraft::open(draft, owner, bucket)?;
     let counters: Counters = bucket.draft.get(&space.counters())?.unwrap_or_default();
-    if !bucket.check_unlocked()? {
+    if !bucket.check_unlocked()? || !notification::apply::hand_over(bucket.draft, space)? {
         return Ok(Outcome::Unfinished);
     }
     bucket.change = CountersChange {

@@ -54,6 +54,7 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         (OwnerSpace(owner).event_counts("t"), table(OwnerTableKey::EventCounts { target: text("t") })),
         (OwnerSpace(owner).usage(9), table(OwnerTableKey::Usage { slot: 9 })),
         (OwnerSpace(owner).total(), table(OwnerTableKey::Total)),
+        (OwnerSpace(owner).deleted_usage(), table(OwnerTableKey::DeletedUsage)),
         (bucket().bucket(), of_bucket(BucketKey::Bucket)),
         (bucket().counters(), of_bucket(BucketKey::Counters)),
         (bucket().policy(), of_bucket(BucketKey::Policy)),

@@ -137,6 +137,8 @@ keys! {
         0x0D usage = Usage { slot: u16 }, usages();
         /// `TotalRecord`, under the first key that a user has in a group.
         0x0E total = Total;
+        /// `DeletedUsageRecord`, under the same key.
+        0x0F deleted_usage = DeletedUsage;
     }
 
     BucketSpace => BucketKey {

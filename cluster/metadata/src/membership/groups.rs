@@ -1,14 +1,15 @@
 //! The nodes that hold a group. Each change names the step that it follows.
-//! Cost: BeginSplit is linear in earlier splits. The split itself copies the request ring.
+//! Cost: BeginSplit is linear in earlier splits. The split itself copies the request ring, and may count the keys of one user.
 //! Invariant: a group's target has no two nodes on one host, or all of them; every node that may have a vote is on record.
 
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use onggi_storage_engine::format::Record;
+use onggi_storage_engine::format::{Level, Record};
 
 use crate::apply::request_ring::DecisionsRecord;
 use crate::apply::{Decision, Draft, Write};
+use crate::bucket::quota;
 use crate::command::Split;
 use crate::error::Result;
 use crate::id::{GroupId, HostId, NodeId, OwnerKey};
@@ -122,7 +123,7 @@ pub(crate) fn set_partition_map(draft: &mut Draft<'_>, map: &PartitionMap) -> De
 }
 
 // Group split: one log entry gives the owners from a boundary on to a new group (docs/internals/consensus.md).
-// Owns: the records that both groups keep about themselves afterwards. No record of an owner changes.
+// Owns: the records that both groups keep about themselves afterwards. Of the records of owners, only cached totals change.
 // Invariant: the new group remembers every request that this one had decided, and continues its clock.
 
 /// The writes of a split, and the range that this group keeps.
@@ -157,6 +158,10 @@ pub(crate) fn divide(
         put(new.decisions(), decisions.to_bytes_at(level)),
     ];
     writes.extend(requests_for(view, space, new)?);
+    if level >= Level(3) {
+        let totals = quota::divide(view, *expected, *boundary)?;
+        writes.extend(totals.into_iter().map(|(place, total)| put(place, total.to_bytes_at(level))));
+    }
     writes.push(Write::FoundGroup { group: *child });
     Ok(Ok(Divided { writes, range: stays }))
 }

@@ -1,15 +1,18 @@
 //! Notifications: the rules of a bucket, and a row for each event that a rule asks for.
-//! Cost: SettleEvents is linear in its events.
+//! Cost: SettleEvents is linear in its events, and deleting a spread bucket in those that wait.
 //! Invariant: the row is written in the same batch as the change that it reports.
+
+use onggi_storage_engine::format::Level;
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::draft::BucketDraft;
 use crate::error::Result;
 use crate::id::OwnerKey;
-use crate::key::{OwnerSpace, SystemSpace};
-use crate::notification::{EventCounts, EventKind, EventRecord, SetNotifications, SettleEvents};
+use crate::key::{BucketSpace, OwnerSpace, SystemSpace};
+use crate::notification::{EventCounts, EventKind, EventRecord, SetNotifications, SettleEvents, query};
 use crate::object::{VersionKind, VersionRecord};
 use crate::outcome::{Outcome, Refusal};
+use crate::spread;
 
 /// Waiting events under one key for one target: some tens of megabytes.
 const WAITING_MAX: u64 = 100_000;
@@ -29,6 +32,10 @@ pub(crate) fn set_rules(draft: &mut Draft<'_>, owner: OwnerKey, set: &SetNotific
 pub(crate) fn settle(draft: &mut Draft<'_>, owner: OwnerKey, settle: &SettleEvents) -> Decision<Outcome> {
     let space = OwnerSpace(owner);
     let place = space.event_counts(&settle.target);
+    // The events may have been handed over, and then nothing would ever delete a problem.
+    if draft.level >= Level(3) && !draft.exists(&place)? {
+        return Ok(Outcome::Done);
+    }
     let mut counts: EventCounts = draft.get(&place)?.unwrap_or_default();
     for clock in &settle.clocks {
         let event = space.event(&settle.target, *clock);
@@ -44,6 +51,38 @@ pub(crate) fn settle(draft: &mut Draft<'_>, owner: OwnerKey, settle: &SettleEven
         false => draft.put(place, &counts),
     }
     Ok(Outcome::Done)
+}
+
+/// Moves the events of a spread bucket that is being deleted to its user's first key in the group, so that one limit covers
+/// all deleted buckets. Those for one target move at once, to stay in order. Returns false if another command must go on.
+pub(crate) fn hand_over(draft: &mut Draft<'_>, space: BucketSpace) -> Result<bool> {
+    let (from, to) = (OwnerSpace(space.owner), OwnerSpace(spread::keys_here(draft, space).first));
+    if !space.bucket.is_spread() || from == to {
+        return Ok(true);
+    }
+    for (target, counts) in query::event_counts(draft.view(), space.owner)? {
+        if draft.is_full() {
+            return Ok(false);
+        }
+        let mut sum: EventCounts = draft.get(&to.event_counts(&target))?.unwrap_or_default();
+        sum.dropped += counts.dropped;
+        for (clock, event) in query::events(draft.view(), space.owner, &target, usize::MAX)? {
+            draft.delete(from.event(&target, clock));
+            let place = to.event(&target, clock);
+            // Events that a restore has brought from two groups may have the same clock.
+            if sum.waiting < WAITING_MAX && !draft.exists(&place)? {
+                draft.put(place, &event);
+                sum.waiting += 1;
+            } else {
+                sum.dropped += 1;
+            }
+        }
+        draft.delete(from.event_counts(&target));
+        if sum != EventCounts::default() {
+            draft.put(to.event_counts(&target), &sum);
+        }
+    }
+    Ok(true)
 }
 
 pub(crate) fn remove_target(draft: &mut Draft<'_>, name: &str) -> Decision<Outcome> {

@@ -4,6 +4,8 @@
 //! Cost: releasing a manifest is linear in its parts.
 //! Invariant: a count is exactly the number of versions and parts whose records reference the bytes.
 
+use onggi_storage_engine::format::Level;
+
 use crate::apply::{Decision, Draft};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BucketId, OwnerKey, UploadId};
@@ -11,6 +13,7 @@ use crate::key::{BucketSpace, OwnerSpace, Referent};
 use crate::object::command::NewContent;
 use crate::object::{Content, ReferenceRecord};
 use crate::outcome::Refusal;
+use crate::spread;
 use crate::upload::{ManifestRecord, PartRecord};
 
 /// Adds the first reference to new bytes. A majority of the group's voters must hold them.
@@ -18,6 +21,13 @@ pub(crate) fn name_new(draft: &mut Draft<'_>, owner: OwnerKey, new: &NewContent)
     // Use the voters at this very log entry: the node that sent the bytes may not know the newest ones.
     if new.synced_on.as_ref().is_some_and(|nodes| !draft.voters.have_majority(|voter| nodes.contains(&voter))) {
         return Err(Refusal::TooFewCopies.into());
+    }
+    // Bytes for another bucket of the user: the sweep would look for their reference under that key, and free them.
+    if let Content::Inline { blob } | Content::Blob { blob, .. } = &new.content
+        && draft.level >= Level(3)
+        && (1..=spread::KEYS_MAX).contains(&blob.owner().0.abs_diff(owner.0))
+    {
+        return Err(Refusal::NoSuchBucket.into());
     }
     match &new.content {
         Content::Inline { blob } => {

@@ -3,12 +3,15 @@ use onggi_storage_engine::format::{Level, Record};
 
 use super::{KEYS_MAX, SpreadKeysRecord, buckets, is_user_key, is_within_user, keys_in, keys_of, window};
 use crate::apply::{Applier, Write};
-use crate::bucket::{query, quota};
+use crate::backup::{RestoreOwner, StoredRow};
+use crate::bucket::quota::TotalRecord;
+use crate::bucket::{Counters, OwnerRecord, query, quota};
 use crate::command::{Change, GroupChange, Split};
 use crate::id::{BlobId, BucketId, GroupId, OwnerKey, UserId};
-use crate::key::SystemSpace;
+use crate::key::{OwnerSpace, SystemSpace};
 use crate::membership::RangeRecord;
 use crate::membership::partition_map::PartitionMap;
+use crate::notification::{self, EventCounts, NotificationRecord, NotificationRule, SetNotifications, SettleEvents};
 use crate::object::command::{CopyObject, NewContent, PutObject, WriteCondition};
 use crate::object::lock::ObjectLock;
 use crate::outcome::{Outcome, Refusal};
@@ -17,6 +20,7 @@ use crate::system_change::SystemChange;
 use crate::test_group::{GROUP, TestGroup, owner, voters};
 use crate::testing::{initialization, put_object};
 use crate::usage::{self, DAY_MS, History};
+use crate::view::record;
 
 const ROOT: UserId = UserId::ROOT;
 const PLAIN: BucketId = BucketId(1);
@@ -63,6 +67,18 @@ fn put_change(group: &TestGroup, bucket: BucketId, bytes: usize, quota_bytes: Op
 fn put(group: &mut TestGroup, bucket: BucketId, bytes: usize, quota_bytes: Option<u64>) -> Outcome {
     let change = put_change(group, bucket, bytes, quota_bytes);
     commit_in(group, bucket, change)
+}
+
+fn drop_and_clear(group: &mut TestGroup, bucket: BucketId) {
+    assert_eq!(commit_in(group, bucket, OwnerChange::DropBucket { bucket }), Outcome::Done);
+    let clear = crate::bucket::ClearBucket { bucket, from: Bytes::new(), limit: 10 };
+    assert_eq!(commit_in(group, bucket, OwnerChange::ClearBucket(clear)), Outcome::BucketCleared { next: None });
+}
+
+/// Returns the bytes in the total that lies under the key of a bucket.
+fn total(group: &TestGroup, bucket: BucketId) -> Option<u64> {
+    let total: Option<TotalRecord> = record(&group.records, &OwnerSpace(ROOT.key_of(bucket)).total()).unwrap();
+    total.map(|total| total.bytes)
 }
 
 fn is_written(outcome: &Outcome) -> bool {
@@ -138,6 +154,7 @@ fn after_a_split_each_group_counts_its_own_keys() {
         parts.iter().map(|part| quota::bytes_in(&group.records, owner(), *part).unwrap()).collect()
     };
     assert_eq!(shares(&group), [10, 60]);
+    assert_eq!([total(&group, PLAIN), total(&group, b)], [Some(10), Some(60)], "neither group has to count again");
     assert_eq!(put(&mut group, PLAIN, 6, Some(15)), OVER);
     assert!(is_written(&put(&mut group, PLAIN, 5, Some(15))));
 
@@ -157,7 +174,26 @@ fn after_a_split_each_group_counts_its_own_keys() {
 }
 
 #[test]
-fn a_copy_cannot_reference_the_bytes_of_another_key() {
+fn many_keys_are_counted_once_and_again_after_a_restore() {
+    let (mut group, [a, b, _]) = with_buckets();
+    put(&mut group, a, 5, None);
+    assert_eq!(total(&group, PLAIN), None);
+    let (bucket, name, location) = (BucketId::spread(100), "d".to_owned(), String::new());
+    commit_in(&mut group, bucket, OwnerChange::CreateSpreadBucket { bucket, name, location, object_lock: false });
+    assert_eq!(total(&group, PLAIN), Some(5));
+    drop_and_clear(&mut group, a);
+    assert_eq!(total(&group, PLAIN), Some(0));
+
+    let restored =
+        OwnerRecord { last_bucket: a.0, totals: Counters { bytes: 90, ..Counters::default() }, changed_day: None };
+    let row = StoredRow { key: OwnerSpace(ROOT.key_of(a)).owner().into(), value: restored.to_bytes() };
+    let restore = RestoreOwner::RestoreRows { rows: vec![row], payloads: Vec::new(), clock: 0 };
+    assert_eq!(commit_in(&mut group, a, OwnerChange::Restore(restore)), Outcome::Done);
+    assert_eq!(put(&mut group, b, 11, Some(100)), OVER);
+}
+
+#[test]
+fn no_object_references_the_bytes_of_another_key() {
     let (mut group, [a, b, _]) = with_buckets();
     let Outcome::ObjectWritten(written) = put(&mut group, a, 5, None) else { panic!("not written") };
     let copy_to = |bucket| {
@@ -179,33 +215,58 @@ fn a_copy_cannot_reference_the_bytes_of_another_key() {
     assert_eq!(commit_in(&mut group, b, copy_to(b)), Outcome::Refused(Refusal::CopySourceGone));
     assert_eq!(commit_in(&mut group, a, copy_to(b)), Outcome::Refused(Refusal::NoSuchBucket));
     assert!(is_written(&commit_in(&mut group, a, copy_to(a))));
+
+    let content = NewContent::inline(BlobId::new(ROOT.key_of(a), 1, 2), Bytes::from_static(b"a"));
+    let astray = OwnerChange::PutObject(PutObject { content, ..put_object(b, "key") });
+    assert_eq!(commit_in(&mut group, b, astray), Outcome::Refused(Refusal::NoSuchBucket));
 }
 
 #[test]
-fn a_deleted_bucket_leaves_only_the_days_on_which_it_had_bytes() {
+fn deleted_buckets_leave_their_usage_under_one_key() {
     let (mut group, [a, b, c]) = with_buckets();
     let keys = |group: &TestGroup| keys_in(&group.records, window(owner())).unwrap();
     group.time_ms = 10 * DAY_MS;
     put(&mut group, a, 7, None);
-    group.time_ms = 12 * DAY_MS;
+    group.time_ms = 11 * DAY_MS;
     put(&mut group, b, 100, None);
+    group.time_ms = 12 * DAY_MS;
     put(&mut group, c, 1000, None);
-    for bucket in [a, b] {
-        commit_in(&mut group, bucket, OwnerChange::DropBucket { bucket });
-        let clear = crate::bucket::ClearBucket { bucket, from: Bytes::new(), limit: 10 };
-        let cleared = commit_in(&mut group, bucket, OwnerChange::ClearBucket(clear));
-        assert_eq!(cleared, Outcome::BucketCleared { next: None });
-    }
-    assert_eq!(keys(&group), [PLAIN, a, c].map(|bucket| ROOT.key_of(bucket)));
+    drop_and_clear(&mut group, a);
+    drop_and_clear(&mut group, b);
+    assert_eq!(keys(&group), [PLAIN, c].map(|bucket| ROOT.key_of(bucket)));
 
-    let of_key = |key| usage::history(&group.records, key, group.time_ms, usage::DAYS).unwrap();
-    let history = History::sum(keys(&group).into_iter().map(of_key).collect());
+    let history = |group: &TestGroup| {
+        let of_key = |key| usage::history(&group.records, key, group.time_ms, usage::DAYS).unwrap();
+        History::sum(keys(group).into_iter().map(of_key).collect())
+    };
     let buckets = vec![("c".to_owned(), vec![0, 0, 0, 1000]), ("plain".to_owned(), vec![0; 4])];
-    assert_eq!(history, History { first_day: 9, bytes: vec![0, 7, 7, 1000], buckets });
+    assert_eq!(history(&group), History { first_day: 9, bytes: vec![0, 7, 107, 1000], buckets });
 
-    for bucket in [a, c] {
+    drop_and_clear(&mut group, PLAIN);
+    for bucket in [PLAIN, c] {
         commit_in(&mut group, bucket, OwnerChange::ForgetUsage);
     }
-    assert_eq!(keys(&group), [PLAIN, c].map(|bucket| ROOT.key_of(bucket)));
-    assert_eq!(usage::history(&group.records, ROOT.key_of(c), group.time_ms, 2).unwrap().bytes, [0, 1000]);
+    assert_eq!(history(&group).bytes, [0, 1000], "a key with a bucket keeps its history");
+}
+
+#[test]
+fn the_events_of_deleted_buckets_wait_under_one_key_and_share_its_limit() {
+    let (mut group, buckets) = with_buckets();
+    let nearly_full = EventCounts { waiting: 99_998, ..EventCounts::default() };
+    group.records.put(OwnerSpace(owner()).event_counts("t"), nearly_full.to_bytes());
+    for bucket in buckets {
+        let (arn, events) = ("arn:minio:sqs::t:webhook".to_owned(), vec!["s3:ObjectCreated:*".to_owned()]);
+        let rules = vec![NotificationRule { id: String::new(), arn, events, prefix: None, suffix: None }];
+        let set = SetNotifications { bucket, notifications: NotificationRecord { rules } };
+        commit_in(&mut group, bucket, OwnerChange::SetNotifications(set));
+        put(&mut group, bucket, 1, None);
+        drop_and_clear(&mut group, bucket);
+        let late = SettleEvents { target: "t".to_owned(), clocks: Vec::new(), problem: "it is away".to_owned() };
+        commit_in(&mut group, bucket, OwnerChange::SettleEvents(late));
+    }
+    assert_eq!(keys_in(&group.records, window(owner())).unwrap(), [owner()]);
+    let events = notification::query::events(&group.records, owner(), "t", 9).unwrap();
+    assert_eq!(events.into_iter().map(|(_, event)| event.bucket).collect::<Vec<_>>(), ["a", "b"]);
+    let (_, counts) = notification::query::event_counts(&group.records, owner()).unwrap().remove(0);
+    assert_eq!((counts.waiting, counts.dropped), (100_000, 1));
 }
