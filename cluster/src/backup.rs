@@ -17,7 +17,7 @@ use crate::client::{HeldView, MetadataClient, Route};
 use crate::data::encryption::stored_bytes;
 use crate::data::{ContentStream, DataClient};
 use crate::error::{Error, ErrorKind, Result};
-use crate::id::{BlobId, OwnerKey, UserId};
+use crate::id::{BlobId, BucketId, OwnerKey, UserId};
 use crate::metadata::backup::{self, InlinePayload, Kept, Pack, PackPayloads, RestoreCluster, RestoreOwner, StoredRow};
 use crate::metadata::command::Change;
 use crate::metadata::key::{self, OwnerSpace, SystemSpace};
@@ -290,6 +290,7 @@ impl Backups {
         if self.metadata.read(Route::System, move |view| account::query::user(view, user)).await?.is_none() {
             return Err(refused(&Refusal::NoSuchUser));
         }
+        self.drop_replaced(backup_ms, user).await?;
         let level = self.metadata.level();
         let derive = move |view: &dyn MetadataView, owner: OwnerKey| backup::derived_rows(view, user, owner, level);
         let mut rows = self.metadata.read_keys(user, derive).await?.concat();
@@ -304,6 +305,30 @@ impl Backups {
 
     pub async fn finish(&self, backup_ms: u64) -> Result<()> {
         self.commit(Change::System(SystemChange::Restore(RestoreCluster::FinishRestore { backup_ms }))).await
+    }
+
+    /// A bucket that was deleted, and created again in another group, while the backup was made is in it twice. No name leads
+    /// to the older one, so nobody could ever free its bytes.
+    async fn drop_replaced(&self, backup_ms: u64, user: UserId) -> Result<()> {
+        let restore = self.metadata.read(Route::System, backup::restore).await?;
+        if restore.is_none_or(|restore| restore.backup_ms != backup_ms) {
+            return Err(refused(&Refusal::NoRestore));
+        }
+        let list = |view: &dyn MetadataView, owner: OwnerKey| -> Result<Vec<(String, u64, OwnerKey, BucketId)>> {
+            let buckets = bucket::query::buckets(view, owner, "", None, usize::MAX)?;
+            Ok(buckets.into_iter().map(|bucket| (bucket.name, bucket.created_ms, owner, bucket.id)).collect())
+        };
+        let mut buckets = self.metadata.read_keys(user, list).await?.concat();
+        buckets.sort_unstable();
+        let mut newer = None;
+        while let Some((name, _, owner, bucket)) = buckets.pop() {
+            if newer.as_ref() == Some(&name) {
+                // Refused if it has a locked version.
+                self.metadata.commit(Change::Owner { owner, change: OwnerChange::DropBucket { bucket } }).await?;
+            }
+            newer = Some(name);
+        }
+        Ok(())
     }
 
     async fn names_of_others(&self, user: UserId, rows: &[StoredRow]) -> Result<Vec<String>> {
@@ -377,4 +402,39 @@ fn batches<T>(items: Vec<T>, bytes_of: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
         }
     }
     batches
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::metadata::spread::SpreadKeysRecord;
+    use crate::testing::{TestEngine, initialize, start};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn of_two_buckets_with_one_name_a_restore_keeps_the_newer_one() {
+        let engine = TestEngine::new();
+        let cluster = start(&engine).await;
+        initialize(&cluster).await;
+        let (metadata, user) = (cluster.metadata(), UserId::ROOT);
+        metadata.hear_of_level(Level(3));
+        let backups = Backups::new(metadata.clone(), cluster.data());
+        backups.begin(1).await.unwrap();
+        let [older, newer] = [1, 2].map(BucketId::spread);
+        for bucket in [older, newer] {
+            let (name, location) = ("twice".to_owned(), String::new());
+            let change = OwnerChange::CreateSpreadBucket { bucket, name, location, object_lock: false };
+            metadata.commit(Change::Owner { owner: user.key_of(bucket), change }).await.unwrap();
+        }
+        let keys =
+            StoredRow { key: SystemSpace.spread_keys(user).into(), value: SpreadKeysRecord { count: 2 }.to_bytes() };
+        backups.put_accounts(1, Pack { rows: vec![keys] }, true).await.unwrap();
+        assert!(backups.name_buckets(1, user).await.unwrap().is_empty());
+
+        let (_, named) = metadata.find_bucket(user, "twice").await.unwrap().unwrap();
+        assert_eq!(named.id, newer);
+        let owner = user.key_of(older);
+        let left = metadata.read(Route::Owner(owner), move |view| bucket::query::bucket_by_id(view, owner, older));
+        assert_eq!(left.await.unwrap(), None);
+        cluster.stop().await;
+    }
 }

@@ -145,7 +145,7 @@ impl Readers {
         }
         // A load balancer may have sent its earlier requests to another node.
         if !is_renewed {
-            self.backup_begins(owner);
+            self.backup_begins(spread::user_key_at(owner).unwrap_or(owner));
         }
     }
 
