@@ -1,6 +1,16 @@
 //! Reads the data directories of a MinIO that is not running (docs/internals/minio-data.md). Every call blocks.
 //! Also has the formats that the importer shares with `onggi-minio`: ellipses, policies and sealed texts.
 //! Invariant: files are only read, and what cannot be read is named.
+//!
+//! | file | contents |
+//! | --- | --- |
+//! | `.minio.sys/format.json` | the layout, and the disk's erasure set |
+//! | `BUCKET/KEY/xl.meta` | versions in MessagePack, an xxHash, shards of small objects |
+//! | `BUCKET/KEY/UUID/part.N` | one Reed-Solomon shard per block, each after its HighwayHash |
+//! | `BUCKET/KEY/xl.json`, `part.N` | the same before 2020, perhaps with one checksum per file |
+//! | `.minio.sys/buckets/BUCKET/.metadata.bin` | bucket settings |
+//! | `.minio.sys/config/iam` | users and policies, perhaps encrypted |
+//! | `.minio.sys/buckets/BUCKET/KEY/fs.json` | headers in the plain-file layout, whose only checksum is the ETag |
 
 pub mod bucket_policy;
 mod cipher;

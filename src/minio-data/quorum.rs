@@ -1,4 +1,6 @@
 //! Which versions of a key exist, when the disks of a set disagree.
+//! A version exists if as many disks have it as it has data shards, and a delete marker if half do. The majority decides
+//! tags and locks, and in a tie the later lock.
 
 use std::collections::BTreeMap;
 

@@ -3,6 +3,7 @@
 //! place of a known disk is left alone.
 //! Does not own: making a directory a node (`identity`, `join`), the format of its files.
 //! Invariant: an empty directory is accepted as a new disk only if this host had no disk there, or its node was removed.
+//! Data without a node identity is accepted only in the first directory, and only if no other directory is a node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
