@@ -55,15 +55,21 @@ impl Group {
         Ok(self.store.flush().await?)
     }
 
-    /// Purges the log through `floor`, so that a member without state gets a snapshot. Fails with `Unavailable` after
-    /// `limit`; the caller may try again.
+    /// Purges the log at least through `floor`, so that a member without state gets a snapshot. Fails with
+    /// `Unavailable` after `limit`; the caller may try again.
     pub async fn purge_through(&self, floor: u64, limit: Duration) -> Result<()> {
         let deadline = Instant::now() + limit;
         let is_behind = |index: Option<u64>| index.is_some_and(|index| index >= floor);
+        let mut has_asked = false;
         while floor > 0 && !is_behind(self.status().purged_index) {
             let snapshot = self.metrics.borrow_watched().snapshot.map(|log_id| log_id.index);
             if is_behind(snapshot) {
-                let purged = self.raft.trigger().purge_log(floor).await;
+                // openraft postpones a purge while its entries are in flight, and ignores the same request again. It
+                // resumes the purge when a call to a member ends, or when it is asked for more. A former leader makes
+                // no calls, so it asks for everything, which openraft limits to the snapshot.
+                let through = if has_asked && !self.replicates() { u64::MAX } else { floor };
+                has_asked = true;
+                let purged = self.raft.trigger().purge_log(through).await;
                 purged.map_err(|fatal| self.internal("purge the log", fatal))?;
             } else {
                 self.store.flush().await?;
@@ -77,6 +83,12 @@ impl Group {
             tokio::time::sleep(POLL).await;
         }
         Ok(())
+    }
+
+    /// Whether this node leads the group, and has another member to send entries to.
+    fn replicates(&self) -> bool {
+        let metrics = self.metrics.borrow_watched();
+        metrics.replication.as_ref().is_some_and(|members| members.keys().any(|member| *member != self.node.0))
     }
 
     /// Whether the group has only the state that was written by the split, and has never had a leader.

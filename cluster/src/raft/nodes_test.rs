@@ -296,6 +296,23 @@ fn one_snapshot_is_enough_however_much_is_written_meanwhile() {
 }
 
 #[test]
+fn a_postponed_purge_is_completed_after_the_leader_has_stepped_down() {
+    simulate(1, async || {
+        let nodes = Nodes::start_as_voters().await;
+        let anna = nodes.system(ANNA);
+        nodes.until("Clara has all", |_| anna.entries_behind(CLARA) == Some(0)).await;
+        nodes.network.isolate(CLARA, [ANNA, BERTA]);
+        create_user(anna, "late").await.expect("commits with Berta");
+        let last = anna.status().last_log_index.expect("has a log");
+        let postponed = anna.purge_through(last, Duration::from_millis(50)).await;
+        assert_eq!(postponed.expect_err("the entry is in flight to Clara").kind(), ErrorKind::Unavailable);
+        anna.transfer_leader(BERTA, LIMIT).await.expect("hands over");
+        assert!(anna.status().purged_index < Some(last), "the append to Clara ended before the hand-over");
+        anna.purge_through(last, LIMIT).await.expect("purges");
+    });
+}
+
+#[test]
 fn all_three_are_killed_and_start_again_with_everything() {
     simulate(1, async || {
         let mut nodes = Nodes::start_as_voters().await;
