@@ -45,7 +45,7 @@ pub struct OneOwnerOptions {
     /// How often to split the group with most objects, as an operator would.
     #[arg(long, default_value_t = 11)]
     splits: usize,
-    /// Seconds to wait for automatic splits, under a light load. Each group is checked once a minute.
+    /// Seconds to wait for automatic splits, under a light load. Set `cluster.split_after` to make them come soon.
     #[arg(long, default_value_t = 0)]
     wait: u64,
     /// A setting of the nodes, such as cluster.group_entries_max=2000.
