@@ -91,6 +91,9 @@ pub fn plan(nodes: &[NodeView], groups: &[GroupView], replication: usize) -> Pla
             // Without a majority no change of members can be agreed on. The group is left as it is, so that its voters
             // can return.
             targets.insert(group.group, sorted(group.target.clone()));
+        } else if host_count == 1 && is_on_two_sound_disks(group, &known) {
+            // A split during a move gives the new group the disks of both places. It keeps them until `disks` decides.
+            targets.insert(group.group, sorted(group.target.clone()));
         } else if size_to_keep(group, replication) > host_count {
             on_all.push(group);
         } else {
@@ -150,6 +153,11 @@ fn size_to_keep(group: &GroupView, replication: usize) -> usize {
 /// With two voters, the loss of *either* node would stop the group, so on two nodes a group has only one.
 fn odd(count: usize) -> usize {
     count - usize::from(count > 0 && count.is_multiple_of(2))
+}
+
+fn is_on_two_sound_disks(group: &GroupView, known: &BTreeMap<NodeId, &NodeView>) -> bool {
+    let is_sound = |node: &NodeId| known.get(node).is_some_and(|view| view.takes_replicas());
+    group.target.len() == 2 && group.target.iter().all(is_sound)
 }
 
 fn has_live_majority(group: &GroupView, known: &BTreeMap<NodeId, &NodeView>) -> bool {

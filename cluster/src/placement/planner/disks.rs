@@ -121,6 +121,15 @@ mod tests {
     }
 
     #[test]
+    fn a_group_that_was_split_off_between_two_disks_loses_neither() {
+        let mut three = nodes(&[(1, 1), (2, 1), (3, 1)]);
+        let target = |nodes: &[NodeView]| plan(nodes, &groups(&[1, 2]), 3).targets[&GroupId(1)].clone();
+        assert_eq!(target(&three), [NodeId(1), NodeId(2)]);
+        three[0].state = NodeState::Draining;
+        assert!(!target(&three).contains(&NodeId(1)));
+    }
+
+    #[test]
     fn two_failures_need_five_voters_or_all_of_four_disks() {
         let voters = |disks: u64, lost: usize, now: &[u64]| {
             let mut all = nodes(&(1..=disks).map(|node| (node, 1)).collect::<Vec<_>>());
