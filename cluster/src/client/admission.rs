@@ -41,6 +41,11 @@ impl Admission {
     /// owner.
     pub fn admit(&self, group: &Group, change: &Change) -> Result<()> {
         if group.is_leader() {
+            // Whatever filled the disk may go on. The periodic measurement would then be too late, and a write-ahead log
+            // that began at the last flush has no space of its own yet.
+            if self.disk.admit(WriteFor::Storing).is_err() && self.disk.poison().check().is_ok() {
+                self.disk.refresh()?;
+            }
             self.disk.admit(write_for(change))?;
             if let Change::Owner { owner, .. } | Change::DatedOwner { owner, .. } = change {
                 group.count_work(*owner);
