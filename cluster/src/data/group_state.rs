@@ -31,6 +31,11 @@ pub trait GroupStates: Send + Sync + 'static {
     /// Returns the last log entry that is applied here; `None` if the group is not open here, or empty.
     fn applied(&self, group: GroupId) -> Option<u64>;
 
+    /// Returns whether the replica here installs a snapshot, or has applied far less than is committed.
+    fn is_catching_up(&self, _group: GroupId) -> bool {
+        false
+    }
+
     /// Returns what is applied here, completely. Returns an error while a snapshot replaces the records one by one.
     fn local(&self, group: GroupId) -> Result<StoreView>;
 

@@ -225,6 +225,10 @@ impl GroupStates for CurrentGroupStates {
         self.groups.find(group)?.status().applied_index
     }
 
+    fn is_catching_up(&self, group: GroupId) -> bool {
+        self.groups.find(group).is_some_and(|group| group.is_catching_up())
+    }
+
     fn failed(&self) -> Vec<GroupId> {
         self.groups.all().iter().filter(|group| group.has_failed()).map(|group| group.id()).collect()
     }

@@ -93,7 +93,11 @@ pub(crate) fn handler(passes: Passes, states: Arc<dyn GroupStates>) -> impl Hand
             let Some(applied) = states.applied(group) else {
                 return Err(Error::new(ErrorKind::NotFound, format!("group {} is not on this node", group.0)));
             };
-            Ok(vec![passes.backfill(group, applied, wanted).to_bytes()])
+            let mut progress = passes.backfill(group, applied, wanted);
+            // The leader sees only which entries have arrived. After a large snapshot it takes minutes to apply them, and
+            // as a leader, this replica would answer nothing until then.
+            progress.complete &= !states.is_catching_up(group);
+            Ok(vec![progress.to_bytes()])
         })
     }
 }

@@ -111,6 +111,10 @@ impl GroupStates for TestReplica {
         })
     }
 
+    fn is_catching_up(&self, _group: GroupId) -> bool {
+        self.installing.load(Ordering::Relaxed)
+    }
+
     fn applied(&self, _group: GroupId) -> Option<u64> {
         Some(TestReplica::applied(self) as u64)
     }

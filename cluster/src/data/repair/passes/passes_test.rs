@@ -8,6 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::walk::Walk;
 use crate::data::blob_changes::BlobLayout;
+use crate::data::repair::backfills::Backfills;
 use crate::data::testing::test_nodes::{CHUNK_BYTES, GROUP, OWNER, TestNode, TestNodes, body, layout_of};
 use crate::id::{BlobId, BucketId, NodeId, OwnerKey, UploadId, VersionId};
 use crate::metadata::key::{BucketSpace, OwnerSpace, Referent};
@@ -169,6 +170,12 @@ async fn a_new_replica_is_filled_and_says_when_it_is_complete() {
     assert!(node.data.passes().backfill(GROUP, 10, 10).complete);
     assert!(!pass(node).await, "then the interval");
     assert_eq!(node.data.replication_status().repair.passes, 3);
+
+    let leader = Backfills::new(nodes.node(1).peers.clone());
+    for is_catching_up in [true, false] {
+        node.replica.installing.store(is_catching_up, Ordering::Relaxed);
+        assert_eq!(leader.is_complete(node.id, GROUP, 10).await.expect("answers"), !is_catching_up);
+    }
 }
 
 #[tokio::test(start_paused = true)]
