@@ -64,7 +64,9 @@ async fn one_node_with_data_becomes_three_and_survives_a_kill() {
 
     // The node returns with a damaged disk, fetches what it missed, and serves no damaged bytes.
     damage(&directory.path().join("first/extents"));
-    let first = places[0].start();
+    // At the rate of an idle cluster, the repair can end before the first read, which then meets no damage.
+    let slow_repair = ["--set", "storage.repair_bytes_per_second=4MiB", "--set", "storage.repair_adaptive=false"];
+    let first = places[0].clone().with_flags(&slow_repair).start();
     verify(&first.s3_client(), &stored).await;
     wait_for_repair(&first);
 
