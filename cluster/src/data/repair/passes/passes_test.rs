@@ -171,7 +171,7 @@ async fn a_new_replica_is_filled_and_says_when_it_is_complete() {
     assert!(!pass(node).await, "then the interval");
     assert_eq!(node.data.replication_status().repair.passes, 3);
 
-    let leader = Backfills::new(nodes.node(1).peers.clone());
+    let leader = Backfills::new(nodes.network.peers(NodeId(1)));
     for is_catching_up in [true, false] {
         node.replica.installing.store(is_catching_up, Ordering::Relaxed);
         assert_eq!(leader.is_complete(node.id, GROUP, 10).await.expect("answers"), !is_catching_up);
