@@ -1,0 +1,1 @@
+//! Second factors: passkeys, and codes of an authenticator app.

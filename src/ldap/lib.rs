@@ -1,0 +1,1 @@
+//! A client of LDAP and Active Directory.

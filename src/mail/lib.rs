@@ -1,0 +1,1 @@
+//! Writes mail, and sends it by SMTP.

@@ -1,0 +1,1 @@
+//! The text of files, and an index of its words.
