@@ -48,10 +48,8 @@ const WANTED_STALL_MAX: Duration = Duration::from_secs(5);
 /// A body waits for a slow disk as long as it takes to copy it to another volume at this rate.
 const COPY_BYTES_PER_SECOND: f64 = (200 << 20) as f64;
 
-/// Limits of that wait. After its last chunk, the reply has to wait for the copy too, so the disk gets longer, but less
-/// than a call may take.
+/// Limit of that wait, which adds to the time of the copy if the disk hangs.
 const HELD_MAX: Duration = Duration::from_secs(1);
-const HELD_AT_END_MAX: Duration = Duration::from_secs(5);
 
 /// Time that replicas beyond the majority get after the reply.
 const BACKGROUND_LIMIT: Duration = Duration::from_secs(2);
@@ -159,7 +157,7 @@ impl ReplicatedBlob {
             self.start_syncs(layout);
             self.check()?;
             if !self.quorum.is_durable() {
-                if let Some(other) = self.way_out(HELD_AT_END_MAX) {
+                if let Some(other) = self.way_out() {
                     return Ok(Waited::Move(other));
                 }
                 self.wait(LOOK_EVERY).await;
@@ -199,13 +197,13 @@ impl ReplicatedBlob {
     }
 
     /// Returns another volume, if the body has waited long enough for a slow disk that it needs.
-    fn way_out(&mut self, held_max: Duration) -> Option<Arc<ReplicaSet>> {
+    fn way_out(&mut self) -> Option<Arc<ReplicaSet>> {
         if !self.may_move || self.slow().is_empty() {
             self.held_since = None;
             return None;
         }
         let held = self.held_since.get_or_insert_with(Instant::now).elapsed();
-        let is_due = held >= held_max || held.as_secs_f64() >= self.sent_bytes as f64 / COPY_BYTES_PER_SECOND;
+        let is_due = held >= HELD_MAX || held.as_secs_f64() >= self.sent_bytes as f64 / COPY_BYTES_PER_SECOND;
         // What was sent must be readable without the slow disks.
         let is_fast = |node: &NodeId| self.set.voters.contains(node) && !self.destination.remote.is_slow(*node);
         let writing = self.quorum.writing().into_iter().map(|replica| self.parts[replica].member.node);
@@ -214,6 +212,11 @@ impl ReplicatedBlob {
             return None;
         }
         self.destination.instead_of_slow(&self.set)
+    }
+
+    #[cfg(test)]
+    pub fn set_sent_bytes(&mut self, bytes: u64) {
+        self.sent_bytes = bytes;
     }
 
     fn slow(&self) -> Vec<usize> {
@@ -244,7 +247,7 @@ impl ReplicatedBlob {
             self.drop_those_down();
             self.check()?;
             if self.quorum.on_their_way_to_majority() >= in_flight_max {
-                if let Some(other) = self.way_out(HELD_MAX) {
+                if let Some(other) = self.way_out() {
                     return Ok(Waited::Move(other));
                 }
                 self.wait(LOOK_EVERY).await;

@@ -8,7 +8,10 @@ use futures::future::BoxFuture;
 use tokio::time::{sleep, timeout};
 
 use crate::data::DataKey;
+use crate::data::blob_changes::BlobLayout;
 use crate::data::testing::test_nodes::{CHUNK_BYTES, OWNER, TestNodes, body, layout_of};
+use crate::data::write::Way;
+use crate::data::write::replicated_blob::Waited;
 use crate::error::Result;
 use crate::id::{BlobId, NodeId, VolumeId};
 use crate::metadata::volume::VolumeRecord;
@@ -121,6 +124,22 @@ async fn the_client_goes_on_while_a_long_body_is_copied() {
         assert_eq!(nodes.node(holder).stored(layout.blob).await, body);
     }
     assert_eq!(freed_volumes(&nodes), [1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_huge_body_does_not_put_off_its_move_at_its_end() {
+    let nodes = TestNodes::start(4, 3).await;
+    add_volume(&nodes, 1, &[2, 3], 0);
+    hang(&nodes, SLOW);
+    let mut writer = nodes.node(1).data.client().blob_writer(OWNER, false);
+    writer.push(body(CHUNK_BYTES as usize, 1)).await.expect("goes on its way");
+    add_volume(&nodes, 2, &[2, 4], 0);
+    nodes.network.set_slow(&[SLOW]);
+    let layout = BlobLayout::of_body(writer.blob.id(), CHUNK_BYTES.into(), CHUNK_BYTES);
+    let Some(Way::Replicated(way)) = &mut writer.way else { panic!("the body has no replicas") };
+    way.set_sent_bytes(5 << 30);
+    let waited = timeout(Duration::from_secs(2), way.sync(layout)).await.expect("gives the disk up");
+    assert!(matches!(waited, Ok(Waited::Move(_))));
 }
 
 #[tokio::test(start_paused = true)]
