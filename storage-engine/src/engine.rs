@@ -10,11 +10,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::chunk_store::{ChunkStore, ChunkStoreOptions};
 use crate::disk::{self, ClusterId, Disk, Reserve};
-use crate::env::{Environment, spawn_blocking};
+use crate::env::{Environment, FileSystem, spawn_blocking};
 use crate::error::{Context, Error, ErrorKind, Result};
 use crate::log_store::{self, LogStore, LogStoreOptions, LostLog};
 use crate::metadata_store::MetadataStore;
 use crate::rocks::{self, Compactor, Rocks, RocksOptions, RocksStatus};
+
+const SNAPSHOTS: &str = "snapshots";
 
 #[derive(Clone, Debug)]
 pub struct EngineOptions {
@@ -86,6 +88,7 @@ impl StorageEngine {
         let directory = &options.data_dir;
         let _lock = disk::lock(directory)?;
         rocks::replace(directory, &options.rocks, |rocks| log_store::write_lost(rocks, lost))?;
+        remove_snapshots(&*environment.fs, &directory.join(SNAPSHOTS))?;
         // Until then, the mark refuses the new database like a damaged one.
         log_store::remove_mark(&*environment.fs, directory)
     }
@@ -142,7 +145,7 @@ impl StorageEngine {
         let health = disk.health().clone();
         let (chunk_store, recovery) = ChunkStore::open(chunk_options, environment.clone(), health, rocks.clone())?;
         tracing::info!(identity = ?disk.identity(), ?recovery, "opened storage engine");
-        let snapshots_directory = directory.join("snapshots");
+        let snapshots_directory = directory.join(SNAPSHOTS);
         environment.fs.create_directory(&snapshots_directory).context("create snapshot directory")?;
         Ok(Self {
             metadata_store: MetadataStore::new(rocks.clone()),
@@ -214,6 +217,15 @@ impl StorageEngine {
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.tasks.lock().spawn(task);
     }
+}
+
+/// A new database has no install to complete, and a damaged snapshot may be why the old one was replaced.
+fn remove_snapshots(fs: &dyn FileSystem, directory: &Path) -> Result<()> {
+    fs.create_directory(directory).context("create snapshot directory")?;
+    for path in fs.list(directory).context("list snapshots")? {
+        fs.remove(&path).context("remove snapshot")?;
+    }
+    fs.sync_directory(directory).context("sync snapshot directory")
 }
 
 #[cfg(test)]

@@ -119,6 +119,8 @@ fn a_start_does_not_wait_for_a_large_install_and_its_group_opens_later() {
         assert_eq!(refused.kind(), ErrorKind::Unavailable, "{refused}");
         assert!(cluster.has_late_groups() && !cluster.has_caught_up().await);
         assert_eq!(cluster.groups().all().len(), 2, "the system group and the other one are open");
+        let poison = cluster.engine().disk().poison();
+        until("a new database is asked for", async || poison.damage().is_some()).await;
 
         flip(cluster.engine(), &file, 0);
         until("the group is open", async || !cluster.has_late_groups()).await;

@@ -35,7 +35,7 @@ pub async fn install(
     let install = Install { store: store.clone(), keys: keys.clone(), files: files.clone() };
     blocking(move || {
         install.write_intent()?;
-        install.replace(&file)
+        install.replace(&file).map_err(|error| install.failed(error))
     })
     .await?;
     finish(store, keys, files).await
@@ -48,8 +48,8 @@ pub async fn resume(store: &MetadataStore, keys: &Arc<GroupKeys>, files: &Snapsh
         if !has_intent(&install.files, install.keys.group())? {
             return Ok(false);
         }
-        let file = install.files.open(&install.files.staging_path(install.keys.group()))?;
-        install.replace(&file)?;
+        let file = install.files.open(&install.files.staging_path(install.keys.group()));
+        file.and_then(|file| install.replace(&file)).map_err(|error| install.failed(error))?;
         Ok(true)
     })
     .await?;
@@ -136,6 +136,17 @@ impl Install {
         let mut batch = self.store.batch();
         batch.put(&self.keys.applied(), &file.applied().to_bytes());
         self.store.apply(batch)
+    }
+
+    /// Without its file, a partly replaced state is lost. The replica may be a voter, so it must not just begin anew:
+    /// the node gets a new database, which keeps its promises (docs/internals/damage.md).
+    fn failed(&self, error: engine::Error) -> engine::Error {
+        match error.kind {
+            engine::ErrorKind::Corrupt | engine::ErrorKind::NotFound => {
+                self.files.disk.poison().note_lost_records(error)
+            }
+            _ => error,
+        }
     }
 
     fn intent_path(&self) -> PathBuf {

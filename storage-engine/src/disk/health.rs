@@ -16,7 +16,7 @@ use crate::disk::NAME;
 use crate::disk::calls::{Activity, Calls, Pending};
 use crate::disk::threads::{Threads, Turn, Work};
 use crate::env::{Clock, FileSystem, OpenMode, Task, spawn_blocking};
-use crate::error::{Context, Error, ErrorKind, Result, names_damaged_database};
+use crate::error::{Context, DATABASE_DAMAGED, Error, ErrorKind, Result, names_damaged_database};
 
 /// How often the free space is measured. The logs can grow by only a fraction of the reserves in that time, and extents
 /// measure it themselves before they grow.
@@ -353,6 +353,13 @@ impl Poison {
         if self.inner.damage.set(damage.clone()).is_ok() {
             tracing::error!(error = %damage, "a database is damaged");
         }
+    }
+
+    /// Notes that the database lacks records for good, because of `cause`. Returns the error to be passed on.
+    pub fn note_lost_records(&self, cause: Error) -> Error {
+        let damage = Error::corrupt(DATABASE_DAMAGED).with_source(cause);
+        self.note_damage(&damage);
+        damage
     }
 
     /// Returns the first damage that was met in the database.

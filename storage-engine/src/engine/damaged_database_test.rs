@@ -105,7 +105,10 @@ async fn a_new_database_has_the_promises_and_the_chunks() {
             assert!(names_damaged_database(&refused.to_string()), "{name}: {refused}");
         }
         let lost = [LostLog { group: 1, vote: "vote".into(), promised: "promise".into() }];
+        let intent = options.data_dir.join("snapshots/group-1.install");
+        std::fs::write(&intent, "install\n").expect("writes");
         StorageEngine::replace_database(&options, &Environment::real(), &lost).expect("replaces");
+        assert!(!intent.exists(), "the new database has no install to complete");
 
         let engine = open(&options).await;
         let state = engine.log_store().state(1).expect("has a state");
