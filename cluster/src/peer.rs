@@ -35,7 +35,7 @@ pub use dial::InvitedCall;
 pub use frame::{error_kind, error_number};
 pub use handler::{Class, Method};
 pub use handler::{Handler, Handlers, InPieces, Way};
-pub use limits::PeerLimits;
+pub use limits::{LogThrottle, PeerLimits};
 pub use mesh::{Mesh, MeshOptions};
 pub use neighbours::Alone;
 pub use neighbours::Neighbours;

@@ -99,7 +99,7 @@ impl From<Error> for AdminError {
         match error.kind() {
             ErrorKind::OutcomeUnknown => tracing::warn!(%error, "the outcome of an admin request is not known"),
             _ if status == StatusCode::INTERNAL_SERVER_ERROR => tracing::error!(%error, "admin request failed"),
-            _ => {}
+            _ => error.log_if_unavailable(),
         }
         let message = match error {
             Error::Refused(Refusal::NoSuchUser) => format!("{error}: run `onggi admin user list` to see all users"),

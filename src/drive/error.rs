@@ -166,6 +166,7 @@ fn of_refusal(refusal: Refusal) -> DriveError {
 }
 
 fn of_kind(error: &Error) -> DriveError {
+    error.log_if_unavailable();
     let (status, code) = match error.kind() {
         ErrorKind::NotFound => (StatusCode::NOT_FOUND, "not_found"),
         ErrorKind::AlreadyExists => (StatusCode::CONFLICT, "exists"),

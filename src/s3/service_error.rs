@@ -233,6 +233,7 @@ fn of_digest(digest: Digest) -> S3Error {
 
 /// Converts errors that are not caused by the request itself.
 fn of_kind(error: &Error) -> S3Error {
+    error.log_if_unavailable();
     match error.kind() {
         ErrorKind::Unavailable => retry_later(ErrorCode::ServiceUnavailable),
         ErrorKind::Overloaded => retry_later(ErrorCode::SlowDown),

@@ -2,11 +2,14 @@
 //! Owns: the causes, and the kind of each of them.
 //! Does not own: codes and texts on the wire (the error module of each API).
 
+use std::sync::LazyLock;
+
 use onggi_base::admission::Overload;
 use onggi_cluster::key_ring::KeyFault;
 use onggi_cluster::metadata::limits::TooLong;
 use onggi_cluster::metadata::object::{ChecksumAlgorithm, VersionRecord};
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
+use onggi_cluster::peer::LogThrottle;
 
 use super::drive::name::NameRule;
 use crate::access::policy::PolicyFault;
@@ -158,6 +161,19 @@ impl Error {
 
     pub(super) fn unexpected(outcome: Outcome) -> Self {
         Self::UnexpectedOutcome(Box::new(outcome))
+    }
+
+    /// Logs the cause of an `Unavailable`, at most once a minute. Call it where the error is answered. It is no warning,
+    /// because every election may cause some.
+    pub fn log_if_unavailable(&self) {
+        static THROTTLE: LazyLock<LogThrottle> = LazyLock::new(LogThrottle::default);
+        self.log_if_unavailable_with(&THROTTLE);
+    }
+
+    fn log_if_unavailable_with(&self, throttle: &LogThrottle) {
+        if self.kind() == ErrorKind::Unavailable {
+            throttle.log(|skipped| tracing::info!(error = %self, skipped, "a request was answered with 503"));
+        }
     }
 
     pub fn kind(&self) -> ErrorKind {
@@ -332,5 +348,21 @@ fn kind_of_cluster(kind: onggi_cluster::ErrorKind) -> ErrorKind {
         Cluster::Full => ErrorKind::Full,
         Cluster::Corrupt => ErrorKind::Corrupt,
         Cluster::Internal => ErrorKind::Internal,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_unavailable_takes_the_turn_of_the_log() {
+        let is_logged = |error: Error| {
+            let (throttle, mut is_turn_left) = (LogThrottle::default(), false);
+            error.log_if_unavailable_with(&throttle);
+            throttle.log(|_| is_turn_left = true);
+            !is_turn_left
+        };
+        assert_eq!([Error::Vanished, Error::AccessDenied, Error::HashPending].map(is_logged), [true, false, false]);
     }
 }

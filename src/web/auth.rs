@@ -224,6 +224,9 @@ impl AuthError {
 
     /// Call this once, where the error is answered.
     pub fn log(&self) {
+        if let AccountError::Service(error) = &self.0 {
+            error.log_if_unavailable();
+        }
         if self.answer().0 == StatusCode::INTERNAL_SERVER_ERROR {
             tracing::error!(error = %self.0, "account request failed");
         }
