@@ -8,7 +8,7 @@ mod repair_share;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -40,6 +40,7 @@ pub struct ThisHost {
     last_use: Arc<Mutex<Option<Instant>>>,
     failed: Arc<Mutex<BTreeSet<NodeId>>>,
     kinds: Arc<Mutex<BTreeMap<DiskId, DiskKind>>>,
+    fast_disks: Arc<AtomicUsize>,
     repair_share: Arc<Mutex<RepairShare>>,
     pub(crate) time: HostTime,
 }
@@ -87,6 +88,15 @@ impl ThisHost {
     /// Must be called before a new disk is admitted: from then on it counts, and it reports its kind only later.
     pub fn note_kind(&self, disk: DiskId, kind: DiskKind) {
         self.kinds.lock().insert(disk, kind);
+    }
+
+    /// Notes how many SSDs and metadata disks the process was given, including those that it has yet to add.
+    pub fn note_fast_disks(&self, count: usize) {
+        self.fast_disks.store(count, Ordering::Relaxed);
+    }
+
+    pub(crate) fn fast_disks(&self) -> usize {
+        self.fast_disks.load(Ordering::Relaxed)
     }
 
     pub(crate) fn kind_of(&self, disk: &DiskId) -> Option<DiskKind> {

@@ -132,6 +132,12 @@ impl Directories {
         Ok(())
     }
 
+    /// Returns the number of SSDs and metadata disks, including those that are yet to be added.
+    pub fn fast_disks(&self, kind_of: impl Fn(&Path) -> DiskKind) -> usize {
+        let all = self.members.iter().chain(&self.new).chain(self.emptied.iter().map(|(path, _)| path));
+        all.filter(|path| matches!(kind_of(path), DiskKind::Ssd | DiskKind::Metadata)).count()
+    }
+
     /// New disks are added one by one. SSDs count as failure domains while they outnumber the hard disks, and the code
     /// and the failures to tolerate that follow from that would stay. The directory that begins the host keeps its place.
     pub fn put_hard_disks_first(&mut self, kind_of: impl Fn(&Path) -> DiskKind) {

@@ -228,6 +228,7 @@ impl Node {
         let certificates = Certificates::load(source)?;
 
         let (nodes, roster, this_host) = (LocalNodes::default(), Roster::default(), ThisHost::default());
+        this_host.note_fast_disks(directories.fast_disks(|path| devices::kind_of(&config, path)));
         let system = Arc::new(HostSystem::new(
             roster.clone(),
             config.node.data_dir.clone(),

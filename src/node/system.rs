@@ -281,6 +281,7 @@ impl System for HostSystem {
                 .chain(unmet_tolerance(&cluster_safety))
                 .chain(idle_host(&cluster_safety))
                 .chain(few_fast_disks(&cluster_safety))
+                .chain(few_hard_disks(&cluster_safety))
                 .chain(nodes.iter().filter_map(|node| full_fast_disk(node)))
                 .chain(self.roster.serving().into_iter().flat_map(|serving| slow_disks(&serving, &nodes)))
                 .chain(nodes.iter().filter_map(|node| stuck_disk(node)))
@@ -441,6 +442,19 @@ fn few_fast_disks(safety: &onggi_cluster::placement::Safety) -> Option<String> {
     Some(format!(
         "small writes wait for a hard disk, because each needs a majority of the replicas: with {more} \
          (in a cluster, on machines without one) they would wait for none{otherwise}"
+    ))
+}
+
+fn few_hard_disks(safety: &onggi_cluster::placement::Safety) -> Option<String> {
+    let more = match safety.hard_disks_missing {
+        0 => return None,
+        1 => "one more hard disk".to_owned(),
+        missing => format!("{missing} more hard disks"),
+    };
+    Some(format!(
+        "only one disk may fail, so that two SSDs are enough for small writes. With {more}, or with \
+         `storage.failures_to_tolerate = 2`, two may fail, and fast small writes need three SSDs. Setting it to 1 ends \
+         this warning"
     ))
 }
 

@@ -1,7 +1,7 @@
 //! Finds the SSDs that are kept for groups, because they have hard disks beside them (docs/internals/volumes.md). Pure.
-//! Invariants: such an SSD neither raises the failures to tolerate nor widens the erasure code, and lowers neither; a
-//! volume leaves it only for a place that is as safe; hard disks take volumes from it up to half of their size, and give
-//! it some only beyond three quarters, so no volume goes back and forth.
+//! Invariants: such an SSD lowers neither the failures to tolerate nor the erasure code, and only a lone one raises the
+//! former; a volume leaves it only for a place that is as safe; hard disks take volumes from it up to half of their size,
+//! and give it some only beyond three quarters, so no volume goes back and forth.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -11,7 +11,8 @@ use crate::id::{GroupId, HostId, NodeId};
 use crate::metadata::membership::groups::majority;
 use crate::metadata::membership::{GroupRecord, HOSTS_MIN, NodeState};
 use crate::metadata::volume::{VolumeRecord, domains_missing};
-use crate::placement::{Tolerance, takes_new_blobs};
+use crate::placement::planner::NodeView;
+use crate::placement::{Tolerance, takes_new_blobs, tolerance, volumes};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Safety {
@@ -27,6 +28,8 @@ pub struct Safety {
     pub has_idle_host: bool,
     /// With so many more fast disks, a majority of each user group would be on them. 0 if there is none at all.
     pub fast_disks_missing: u64,
+    /// With so many more hard disks, two disks could fail. 0 unless that is only because SSDs do not count.
+    pub hard_disks_missing: u64,
     /// Volumes that are being copied to other disks, and about how many bytes are left.
     pub volumes_moving: u64,
     pub bytes_moving: u64,
@@ -94,6 +97,7 @@ impl Safety {
             is_tolerance_unmet: options.tolerance == Tolerance::Two && placement.failures_to_tolerate < 2,
             has_idle_host: members().map(|record| record.host).collect::<BTreeSet<_>>().len() == HOSTS_MIN - 1,
             fast_disks_missing: fast_disks_missing(placement, is_up),
+            hard_disks_missing: hard_disks_missing(placement, options.tolerance),
             volumes_moving: placement.volumes.values().filter(|volume| !volume.is_settled()).count() as u64,
             bytes_moving: to_fetch.iter().sum(),
             seconds_left: to_fetch
@@ -110,6 +114,16 @@ impl Safety {
             },
         }
     }
+}
+
+fn hard_disks_missing(placement: &Placement, setting: Tolerance) -> u64 {
+    if setting != Tolerance::Auto || placement.failures_to_tolerate > 1 || placement.roles.is_empty() {
+        return 0;
+    }
+    let nodes: Vec<NodeView> =
+        placement.nodes.values().map(|record| NodeView::in_placement(placement, record, true)).collect();
+    let home = volumes::home(&nodes, placement.groups.values().map(|record| record.target.as_slice()));
+    home.map_or(0, |home| tolerance::hard_disks_missing(&nodes, home) as u64)
 }
 
 fn fast_disks_missing(placement: &Placement, is_up: impl Fn(NodeId) -> bool) -> u64 {

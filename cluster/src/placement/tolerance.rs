@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::client::disk_roles::Tier;
 use crate::data::Code;
 use crate::id::HostId;
 use crate::metadata::membership::HOSTS_MIN;
@@ -48,6 +49,23 @@ impl Tolerance {
     }
 }
 
+/// Returns the number that the roles of disks must not lower, for `failures_after`. A lone SSD is no majority of a group,
+/// so tolerating fewer failures would gain no speed, and it counts like any disk. New disks are added one by one, so
+/// `fast_disks_given` says whether a second one will follow.
+pub fn failures_to_keep(recorded: usize, nodes: &[NodeView], fast_disks_given: usize) -> usize {
+    let fast_disks = nodes.iter().filter(|node| node.role.tier != Tier::Usual).count();
+    let has_lone_ssd = fast_disks == 1 && fast_disks_given <= 1 && !spared(nodes).is_empty();
+    if has_lone_ssd { 2 } else { recorded }
+}
+
+/// Returns how many more hard disks would let two fail, if there are enough disks only with the SSDs.
+pub fn hard_disks_missing(nodes: &[NodeView], home: HostId) -> usize {
+    match failure_domains(nodes, home) >= DOMAINS_FOR_TWO {
+        true => DOMAINS_FOR_TWO.saturating_sub(domains_without_ssds(nodes, home)),
+        false => 0,
+    }
+}
+
 /// Returns how many hosts, or disks of `home`, are meant to hold data. Those that are down count, because a loss must not
 /// lower what the cluster aims for. Metadata disks do not count, because they take no volumes.
 pub fn failure_domains(nodes: &[NodeView], home: HostId) -> usize {
@@ -70,7 +88,6 @@ pub fn domains_without_ssds(nodes: &[NodeView], home: HostId) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::disk_roles::Tier;
     use crate::id::NodeId;
 
     fn nodes(count: u64, is_one_host: bool) -> Vec<NodeView> {
@@ -105,6 +122,22 @@ mod tests {
         assert_eq!(after(Tolerance::Auto, 1, 6, 2), 2);
         assert_eq!(after(Tolerance::Auto, 1, 2, 4), 2, "most disks are SSDs, so they take volumes");
         assert_eq!(after(Tolerance::Two, 1, 2, 2), 2);
+    }
+
+    #[test]
+    fn a_lone_ssd_counts_unless_a_second_one_is_being_added() {
+        let of_new = |hard: u64, ssds: u64, given: usize| {
+            let mut disks = nodes(hard + ssds, true);
+            disks[hard as usize..].iter_mut().for_each(|disk| disk.role.tier = Tier::Fast);
+            let failures =
+                Tolerance::Auto.failures_after(failures_to_keep(1, &disks, given), Code::Auto, &disks, HostId(1));
+            (failures, hard_disks_missing(&disks, HostId(1)))
+        };
+        assert_eq!([of_new(5, 1, 1).0, of_new(5, 1, 2).0], [2, 1]);
+        assert_eq!(
+            [of_new(4, 1, 1), of_new(4, 2, 2), of_new(5, 2, 2), of_new(6, 2, 2)],
+            [(1, 0), (1, 2), (1, 1), (2, 0)]
+        );
     }
 
     #[test]

@@ -27,8 +27,8 @@ section! {
         /// Size of the chunks that larger objects and parts are split into.
         chunk_bytes: ByteSize = ByteSize::mib(4);
         /// How many machines, or disks of the only one, may be lost at once: 1, 2, or `auto`, which is 2 from six on,
-        /// not counting SSDs beside hard disks, and with a `code` of shards. 2 needs four disks or five machines. Set the
-        /// same on all nodes.
+        /// not counting two or more SSDs beside hard disks, and with a `code` of shards. 2 needs four disks or five
+        /// machines. Set the same on all nodes.
         failures_to_tolerate: Tolerance = Tolerance::Auto;
         /// How large objects are protected: `auto` (by the number of disks or machines), `copies`, or data and parity
         /// shards from `2+2` to `8+2`, which need as many disks or machines. Set the same on all nodes.

@@ -31,6 +31,18 @@ async fn two_ssds_beside_four_hard_disks_are_a_majority_of_every_group() {
     let status = check_two_fast_disks(&place, command, "ssd").await;
     assert_eq!(status["safety"]["failures_to_tolerate"], 1, "{status}");
     assert_eq!(status["safety"]["code"], "2+1 shards", "{status}");
+    assert!(status["warnings"].to_string().contains("With 2 more hard disks"), "{status}");
+}
+
+#[test]
+fn five_hard_disks_and_one_ssd_tolerate_two_failures() {
+    let directory = TempDir::new().unwrap();
+    let place = Place::new(&directory, &["a", "b", "c", "d", "e", "fast"]);
+    let mut command = place.command();
+    command.env("ONGGI_STORAGE_HDD_DIRS", directory.path()).env("ONGGI_STORAGE_SSD_DIRS", &place.data_dirs[5]);
+    command.args(["--set", "cluster.groups=1"]);
+    let node = Node::run(command, &place.data_dirs[0]);
+    node.wait_until("two disks may fail", &["status"], |status| status["safety"]["disks_may_fail"] == 2);
 }
 
 /// Returns the last status.

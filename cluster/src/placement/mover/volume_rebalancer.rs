@@ -20,6 +20,7 @@ use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::system_change::SystemChange;
 use crate::metadata::volume::{OLD_PARTS_MAX, VolumeRecord};
 use crate::placement::planner::{NodeView, member_hosts};
+use crate::placement::tolerance::failures_to_keep;
 use crate::placement::volumes::{
     Aim, DiskView, Sizes, VolumeStep, balance, begin_recodings, home, steps, tend_recodings,
 };
@@ -72,7 +73,8 @@ impl VolumeRebalancer {
         let volumes: Vec<VolumeRecord> = placement.volumes.values().cloned().collect();
         let aim = Aim { home, code: self.code, failures: placement.failures_to_tolerate };
         let has_safety_level = self.parts.metadata.level() >= SAFETY_LEVEL;
-        let failures = self.tolerance.failures_after(aim.failures, self.code, &nodes, home);
+        let kept = failures_to_keep(aim.failures, &nodes, self.host.fast_disks());
+        let failures = self.tolerance.failures_after(kept, self.code, &nodes, home);
         if has_safety_level && failures != aim.failures {
             tracing::info!(failures, "the cluster tolerates another number of failures from now on");
             return self.commit(SystemChange::SetTolerance { failures: failures as u16 }).await;
