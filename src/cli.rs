@@ -26,6 +26,7 @@ mod user;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::Context;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
@@ -91,10 +92,22 @@ fn with_habits(command: clap::Command) -> clap::Command {
     })
 }
 
+/// How long the exit waits for threads, which a disk that hangs would hold for ever.
+const THREADS_WAIT_MAX: Duration = Duration::from_secs(5);
+
 impl Cli {
     /// Parses the arguments, runs the command and returns the exit code of the process.
-    #[tokio::main]
-    pub async fn main() -> ExitCode {
+    pub fn main() -> ExitCode {
+        let runtime = match tokio::runtime::Runtime::new().context("cannot start threads") {
+            Ok(runtime) => runtime,
+            Err(error) => return onggi_client::output::fail(&error, false),
+        };
+        let code = runtime.block_on(Self::parse_and_run());
+        runtime.shutdown_timeout(THREADS_WAIT_MAX);
+        code
+    }
+
+    async fn parse_and_run() -> ExitCode {
         let parsed =
             with_habits(Self::command()).try_get_matches().and_then(|matches| Self::from_arg_matches(&matches));
         let arguments: Vec<_> = std::env::args_os().collect();

@@ -169,7 +169,7 @@ fn locate(members: &[(PathBuf, Member)], vacant: Vec<String>) -> BTreeMap<String
     now
 }
 
-fn absolute(paths: &[PathBuf]) -> Result<Vec<PathBuf>> {
+pub fn absolute(paths: &[PathBuf]) -> Result<Vec<PathBuf>> {
     let absolute = |path: &PathBuf| std::path::absolute(path).with_context(|| format!("find {}", path.display()));
     paths.iter().map(absolute).collect()
 }

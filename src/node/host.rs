@@ -31,13 +31,14 @@ use tokio_util::sync::CancellationToken;
 
 use crate::descriptors::Budget;
 use crate::directories::{Directories, HostFile, KnownDisk};
+use crate::late_disks::{self, LateDisk};
 use crate::local_node::{LocalNode, OpenDisk, StartingNode};
 use crate::options::{Bound, SharedMemory};
 use crate::roster::Roster;
 use crate::system::HostSystem;
 use crate::takeover::Outdated;
 use crate::witness::Witness;
-use crate::{healer, join, master_key, member, options, takeover};
+use crate::{closing, healer, join, master_key, member, options, takeover};
 
 /// How often the host file is compared with the disks in use. A disk that fails is noticed at once.
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
@@ -99,26 +100,28 @@ pub struct Host {
 
 impl Host {
     /// Opens the directories of members. If there are none, opens the first new one, which creates a cluster or has
-    /// just joined one.
-    pub async fn open(parts: HostParts, directories: Directories) -> Result<(Self, Vec<StartingNode>)> {
+    /// just joined one. Disks that take too long are added to `late`.
+    pub async fn open(
+        parts: HostParts,
+        directories: Directories,
+        late: &mut Vec<LateDisk>,
+    ) -> Result<(Self, Vec<StartingNode>)> {
         let (closed, outdated) = Default::default();
         let mut host = Self { parts: Arc::new(parts), directories: Arc::new(directories), closed, outdated };
         for (data_dir, why) in &host.directories.failed {
             host.leave_out(data_dir, why.clone());
         }
         let directories = host.directories.clone();
-        let first: Vec<&PathBuf> = match directories.members.is_empty() {
-            true => directories.new.iter().take(1).collect(),
-            false => directories.members.iter().collect(),
+        let first: Vec<PathBuf> = match directories.members.is_empty() {
+            true => directories.new.iter().take(1).cloned().collect(),
+            false => directories.members.clone(),
         };
         let mut failures = Vec::new();
         let mut opened = Vec::new();
-        for (data_dir, disk) in
-            first.iter().zip(join_all(first.iter().map(|dir| OpenDisk::open(&host.parts, dir))).await)
-        {
+        for (data_dir, disk) in late_disks::open(&host.parts, &directories, &first, late).await? {
             match disk {
                 Ok(disk) => opened.push(disk),
-                Err(error) => failures.push((data_dir.as_path(), error)),
+                Err(error) => failures.push((data_dir, error)),
             }
         }
         if opened.is_empty()
@@ -126,9 +129,14 @@ impl Host {
         {
             return Err(error);
         }
-        let key = master_key::load(&host.directories.members, &opened)?;
+        let mut answering = directories.members.clone();
+        for disk in late.iter() {
+            answering.retain(|data_dir| *data_dir != disk.data_dir);
+            host.report_idle(&disk.data_dir, late_disks::WHY.to_owned());
+        }
+        let key = master_key::load(&answering, &opened)?;
         let _first = host.parts.key.set(key);
-        let closed = host.take_over(&opened, &failures).await?;
+        let closed = host.take_over(&opened, &failures, !late.is_empty()).await?;
         for disk in opened.extract_if(.., |disk| takeover::node_of(disk).is_some_and(|node| closed.contains(&node))) {
             let why = "it failed, and the other disks are taking over: restart when that is done (`peer/lost.json`)";
             host.leave_out(&disk.data_dir, why.to_owned());
@@ -148,7 +156,7 @@ impl Host {
             }
         }
         for (data_dir, error) in failures {
-            host.leave_out(data_dir, format!("{error:#}"));
+            host.leave_out(&data_dir, format!("{error:#}"));
         }
         match last_error {
             Some(error) if arriving.is_empty() => Err(error),
@@ -164,7 +172,8 @@ impl Host {
     async fn take_over(
         &mut self,
         opened: &[OpenDisk],
-        failures: &[(&Path, anyhow::Error)],
+        failures: &[(PathBuf, anyhow::Error)],
+        has_late_disks: bool,
     ) -> Result<BTreeSet<NodeId>> {
         let Directories { host, disks, declared_lost, .. } = &*self.directories;
         let (Some(host), Some(first), true) = (*host, opened.first(), disks.len() > 1 || !declared_lost.is_empty())
@@ -176,7 +185,7 @@ impl Host {
         self.outdated = Arc::new(Outdated::of(&reports));
         // Another process might take over with a disk that it holds.
         let may_return = |why: String| healer::cures(&why) || why.contains("another process");
-        if !failures.iter().any(|(_, error)| may_return(format!("{error:#}"))) {
+        if !has_late_disks && !failures.iter().any(|(_, error)| may_return(format!("{error:#}"))) {
             let here: BTreeSet<NodeId> = opened.iter().filter_map(takeover::node_of).collect();
             let missing = disks.iter().map(|disk| NodeId(disk.node)).filter(|node| !here.contains(node));
             let missing: BTreeSet<NodeId> = missing.collect();
@@ -224,11 +233,16 @@ impl Host {
         })
     }
 
-    /// Opens the disk of a member that is not in use. It takes its place in the background, as at a start.
+    /// Opens the disk of a member that is not in use, and takes it in.
     pub async fn reopen(&self, data_dir: &Path) -> Result<()> {
         // An empty directory would found a cluster.
         ensure!(join::is_member(data_dir)?, "it is empty: is the disk mounted?");
         let disk = OpenDisk::open(&self.parts, data_dir).await?;
+        self.take_in(disk).await
+    }
+
+    /// Runs the node of a member's disk. It takes its place in the background, as at a start.
+    pub async fn take_in(&self, disk: OpenDisk) -> Result<()> {
         let (host, arriving) = (self.clone(), LocalNode::open(&self.parts, disk).await?);
         self.parts.this_host.note_returned(arriving.node.number());
         self.parts.roster.add(arriving.node.clone());
@@ -442,8 +456,7 @@ impl Host {
     }
 
     pub async fn stop(&self) {
-        let nodes = self.parts.roster.in_use();
-        join_all(nodes.iter().map(|node| node.stop(&self.parts.nodes))).await;
+        closing::stop_all(&self.parts.roster, &self.parts.nodes).await;
     }
 
     /// Returns the host file, which is the same on every disk. It includes disks that could not be opened, but not
@@ -470,7 +483,7 @@ impl Host {
     }
 
     /// Unless `healer` brings it back, a disk that cannot be opened has failed until the next start, so nobody waits for it.
-    fn leave_out(&self, data_dir: &Path, why: String) {
+    pub fn leave_out(&self, data_dir: &Path, why: String) {
         let known =
             self.directories.disks.iter().filter(|disk| Path::new(&disk.path) == data_dir && !healer::cures(&why));
         known.for_each(|disk| self.parts.this_host.note_failed(NodeId(disk.node)));

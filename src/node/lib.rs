@@ -8,6 +8,7 @@
 mod alarms;
 mod any_node;
 mod clock;
+mod closing;
 mod copies;
 mod damage_log;
 mod database;
@@ -22,6 +23,7 @@ mod host_reports;
 mod identity;
 mod import;
 mod join;
+mod late_disks;
 mod local_node;
 mod master_key;
 mod member;
@@ -80,6 +82,7 @@ use crate::directories::Directories;
 use crate::engine_metrics::{EngineMetrics, ProcessMetrics, ReplicationMetrics};
 use crate::first_start::RootKey;
 use crate::host::{Host, HostParts};
+use crate::late_disks::LateDisk;
 use crate::local_node::StartingNode;
 use crate::mounts::Mounts;
 use crate::options::{Bound, SharedMemory};
@@ -216,8 +219,7 @@ impl Node {
         let s3_socket = s3.share().context("keep the socket of the S3 listener")?;
         let peer_port = PeerPort::bind(config.cluster.peer_listen).await?;
         let bound = Bound { peer: peer_port.address()?, web: web.address()?, s3: s3.address()? };
-        small_files::before_start(&config.data_dirs(), &damage);
-        let mut directories = directories::classify(&config.data_dirs(), replaced)?;
+        let (mut directories, late) = late_disks::classify(&config.data_dirs(), replaced, &damage).await?;
         directories.leave_out_unmounted(&Mounts::read(), replaced)?;
         directories.put_hard_disks_first(|path| devices::kind_of(&config, path));
         let source = certificate_source(&config, &directories)?;
@@ -278,7 +280,7 @@ impl Node {
             key,
             healing,
         };
-        match Self::start_host(parts, directories, join_token, s3, shares).await {
+        match Self::start_host(parts, directories, late, join_token, s3, shares).await {
             Ok(started) => Ok(started.with(early, s3_socket)),
             Err(error) => {
                 early.web.stop().await;
@@ -291,6 +293,7 @@ impl Node {
     async fn start_host(
         mut parts: HostParts,
         directories: Directories,
+        mut late: Vec<LateDisk>,
         join_token: Option<Secret>,
         s3: Listener,
         shares: Arc<Shares>,
@@ -327,10 +330,11 @@ impl Node {
             member::check_invited_by_own_cluster(&config, first, token)?;
         }
         system.enter(Phase::Opening);
-        let (host, arriving) = Host::open(parts, directories).await?;
+        let (host, arriving) = Host::open(parts, directories, &mut late).await?;
         system.enter(Phase::TakingPlace);
         // Already now, because the other disks may need a damaged one for their majority.
         s3_part.spawn("healer", |stop| healer::run(host.clone(), stop));
+        s3_part.spawn("late disks", |stop| late_disks::run(host.clone(), late, stop));
         listen(&mut s3_part);
         match Self::take_requests(&config, &host, arriving, &system).await {
             Ok(root_key) => {

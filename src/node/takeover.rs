@@ -198,6 +198,10 @@ pub async fn wait_for_volumes(node: &LocalNode, is_alone: impl Fn() -> bool) {
     }
 }
 
+pub fn is_noted_on(data_dir: &Path) -> bool {
+    !noted_on(data_dir).is_empty()
+}
+
 /// A note that cannot be read is none: the other disk has it, too, or the operator decides.
 fn noted_on(data_dir: &Path) -> BTreeSet<u64> {
     let text = private_file::read(&path(data_dir)).ok().flatten();

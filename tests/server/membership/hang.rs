@@ -75,3 +75,26 @@ async fn a_disk_that_hung_is_opened_again_once_its_call_has_ended() {
     }
     pair.admin_ok(&["user", "create", "afterwards"]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_process_stops_and_starts_while_a_disk_hangs() {
+    let directory = TempDir::new().unwrap();
+    let place = Place::new(&directory, &["a", "b", "c"]);
+    let node = place.start();
+    wait_for_copies(&node, 3);
+    let users = Users::create(&node).await;
+    users.put(&node, "before").await;
+
+    let hang = Hang::begin(&place.data_dirs[1]);
+    wait("the disk is named", || status_has(&node, "warnings", "is slow or hangs") == Some(true));
+    assert_eq!(node.terminate().code(), Some(0));
+
+    let node = place.start();
+    let named = format!("{} is not in use: it does not answer", place.data_dirs[1].display());
+    assert_eq!(status_has(&node, "failures", &named), Some(true));
+    users.verify(&node, "before").await;
+    users.put(&node, "meanwhile").await;
+
+    hang.end(&node);
+    users.verify(&node, "meanwhile").await;
+}
