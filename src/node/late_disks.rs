@@ -89,7 +89,7 @@ pub async fn open(
             ended.iter().filter(|(_, disk)| disk.is_ok()).map(|(path, _)| path.clone()).collect();
         suffice(&opened, directories, parts.config.data_dirs().len())
     };
-    let (ended, pending) = gather(data_dirs.iter().map(open_one).collect(), &is_enough).await?;
+    let (ended, pending) = gather(data_dirs.iter().map(open_one).collect(), is_enough).await?;
     late.extend(pending.into_iter().map(|(data_dir, task)| LateDisk { data_dir, awaited: Awaited::Engine(task) }));
     for (data_dir, disk) in &ended {
         let is_locked = disk.as_ref().is_err_and(|error| format!("{error:#}").contains("another process"));

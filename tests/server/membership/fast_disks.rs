@@ -40,7 +40,7 @@ fn five_hard_disks_and_one_ssd_tolerate_two_failures() {
     let place = Place::new(&directory, &["a", "b", "c", "d", "e", "fast"]);
     let mut command = place.command();
     command.env("ONGGI_STORAGE_HDD_DIRS", directory.path()).env("ONGGI_STORAGE_SSD_DIRS", &place.data_dirs[5]);
-    command.args(["--set", "cluster.groups=1"]);
+    command.args(["--set", "cluster.groups=3"]);
     let node = Node::run(command, &place.data_dirs[0]);
     node.wait_until("two disks may fail", &["status"], |status| status["safety"]["disks_may_fail"] == 2);
 }
