@@ -5,6 +5,7 @@ pub(crate) mod apply;
 pub mod iam;
 pub mod person;
 pub mod query;
+pub mod team;
 
 use std::fmt;
 

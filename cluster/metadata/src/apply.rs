@@ -138,6 +138,7 @@ fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decisio
             account::iam::change_iam_user(draft, *account, name, change)
         }
         SystemChange::CreateLimitedKey { key } => account::iam::create_limited_key(draft, key),
+        SystemChange::ChangeTeam(change) => account::team::change(draft, change),
         SystemChange::CreateKeyAsAdmin { key, rights, expires_ms, maker } => {
             account::apply::create_key_as_admin(draft, key, rights.clone(), *expires_ms, maker)
         }
@@ -393,9 +394,14 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
                 bucket: *bucket,
                 author,
                 quota_bytes: *quota_bytes,
-                begin: Begin::Shared(*folder),
+                begin: Begin::Shared { folder: *folder, holder: author.user },
                 change,
             };
+            tree::apply::change(draft, owner, &change)
+        }
+        OwnerChange::TreeThroughTeam { team, folder, bucket, author, quota_bytes, change } => {
+            let (quota_bytes, begin) = (*quota_bytes, Begin::Shared { folder: *folder, holder: *team });
+            let change = crate::tree::apply::Change { bucket: *bucket, author, quota_bytes, begin, change };
             tree::apply::change(draft, owner, &change)
         }
         OwnerChange::NoteShared { by, folder } => member::note_shared(draft, owner, *by, *folder),

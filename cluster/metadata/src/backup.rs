@@ -101,6 +101,11 @@ pub fn kept(key: &SystemKey) -> Kept {
         SystemKey::Cluster
         | SystemKey::User(_)
         | SystemKey::UserName { .. }
+        | SystemKey::Team(_)
+        | SystemKey::TeamName { .. }
+        | SystemKey::TeamMember { .. }
+        | SystemKey::UserTeam { .. }
+        | SystemKey::TeamShare { .. }
         | SystemKey::Password(_)
         | SystemKey::IamUser { .. }
         | SystemKey::MirroredUser { .. }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use onggi_storage_engine::error::Error;
 use onggi_storage_engine::format::{Decoder, Encoder, Level};
 
+use crate::account::team::TeamChange;
 use crate::field::Field;
 use crate::id::{GroupId, OwnerKey, RequestId};
 use crate::membership::RangeRecord;
@@ -65,6 +66,7 @@ impl Change {
                 change,
                 SystemChange::DeleteUser { .. }
                     | SystemChange::ForgetUser { .. }
+                    | SystemChange::ChangeTeam(TeamChange::DeleteTeam { .. })
                     | SystemChange::ChangeIamUser { .. }
                     | SystemChange::CreateLimitedKey { .. }
                     | SystemChange::CreateKeyAsAdmin { .. }
@@ -73,6 +75,7 @@ impl Change {
             Self::Owner { change, .. } | Self::DatedOwner { change, .. } => match change {
                 OwnerChange::Tree { change, .. }
                 | OwnerChange::TreeBelow { change, .. }
+                | OwnerChange::TreeThroughTeam { change, .. }
                 | OwnerChange::TreeShared { change, .. } => {
                     matches!(change, TreeChange::Move { .. } | TreeChange::Untrash { .. } | TreeChange::LinkCopy { .. })
                 }

@@ -12,6 +12,7 @@ use crate::field::Field;
 use crate::membership::text::{HOST_PORT_BYTES_MAX, ZONE_CHARS_MAX};
 
 pub const USER_NAME_CHARACTERS: usize = 64;
+pub const TEAM_NAME_CHARACTERS: usize = 100;
 /// Purpose of a key, a sign-in or an app password, as an operator or user describes it.
 pub const DESCRIPTION_BYTES: usize = 256;
 /// Names of devices and of OAuth clients.
@@ -117,6 +118,8 @@ const SEAL_BYTES: usize = 64;
 
 static TABLE: &[Row] = &[
     row("the name of the cluster", 64, &["InitializeCluster.cluster_name"]),
+    // The folded form of a name may be longer than the name.
+    row("the name of the team", 4 * characters(TEAM_NAME_CHARACTERS), &["TeamName.name", "TeamName.key"]),
     row(
         "the user name",
         characters(USER_NAME_CHARACTERS),

@@ -1,10 +1,12 @@
-//! Names: rules for the names of users and buckets, which come from operators, clients and other regions.
+//! Names: rules for the names of users, teams and buckets, which come from operators, clients and other regions.
 
 use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 
 use crate::id::UserId;
-use crate::limits::{BUCKET_NAME_BYTES as BUCKET_NAME_BYTES_MAX, USER_NAME_CHARACTERS as USER_NAME_CHARS_MAX};
+use crate::limits::{
+    BUCKET_NAME_BYTES as BUCKET_NAME_BYTES_MAX, TEAM_NAME_CHARACTERS, USER_NAME_CHARACTERS as USER_NAME_CHARS_MAX,
+};
 
 const BUCKET_NAME_BYTES: RangeInclusive<usize> = 3..=BUCKET_NAME_BYTES_MAX;
 
@@ -23,6 +25,20 @@ pub fn check_user_name(name: &str) -> Result<(), String> {
     let shown: String = name.chars().take(USER_NAME_CHARS_MAX + 1).collect();
     Err(format!(
         "`{}` is not a valid user name: use 1 to {USER_NAME_CHARS_MAX} letters, digits or - _ . @ +",
+        shown.escape_debug()
+    ))
+}
+
+/// Returns what is wrong with a team name, as a sentence. Groups of directories often have spaces, or are paths.
+pub fn check_team_name(name: &str) -> Result<(), String> {
+    let well_formed = |c: char| c.is_alphanumeric() || " -_.@+/&():".contains(c);
+    let is_word = name.trim() == name && name.chars().any(char::is_alphanumeric);
+    if is_word && name.chars().count() <= TEAM_NAME_CHARACTERS && name.chars().all(well_formed) {
+        return Ok(());
+    }
+    let shown: String = name.chars().take(TEAM_NAME_CHARACTERS + 1).collect();
+    Err(format!(
+        "`{}` is not a valid team name: use 1 to {TEAM_NAME_CHARACTERS} letters and digits, with spaces or - _ . @ + / & ( ) :",
         shown.escape_debug()
     ))
 }

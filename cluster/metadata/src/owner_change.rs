@@ -168,6 +168,16 @@ pub enum OwnerChange {
     /// the member's role does not allow are refused.
     #[tag(60)]
     TreeShared { folder: EntryId, bucket: BucketId, author: Author, quota_bytes: Option<u64>, change: TreeChange },
+    /// Needs format level 3. Like `TreeShared`, with the role of `team`. The proposer has checked that the author is in it.
+    #[tag(150)]
+    TreeThroughTeam {
+        team: UserId,
+        folder: EntryId,
+        bucket: BucketId,
+        author: Author,
+        quota_bytes: Option<u64>,
+        change: TreeChange,
+    },
     /// Notes that the owner of these records may have access to a folder of the user `by`, so that the folder can be
     /// found. Repeating it renews the time of the note.
     #[tag(61)]
@@ -237,6 +247,7 @@ impl OwnerChange {
             | Self::PutSealedPart { bucket, quota_bytes, .. }
             | Self::Tree { bucket, quota_bytes, .. }
             | Self::TreeBelow { bucket, quota_bytes, .. }
+            | Self::TreeThroughTeam { bucket, quota_bytes, .. }
             | Self::TreeShared { bucket, quota_bytes, .. } => (*bucket, quota_bytes),
             _ => return None,
         };

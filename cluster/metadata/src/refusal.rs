@@ -167,6 +167,12 @@ refusals! {
     144 => IamUserInUse ("it is still in use: first delete its access keys and policies, and detach it"),
     145 => NoSuchIamPolicy ("there is no such policy"),
     146 => IamLimit { max: u64 } ("the limit of {max} is reached"),
+    190 => NoSuchTeam ("there is no such team"),
+    191 => TeamExists ("there is already a team with this name"),
+    192 => NotInTeam ("the user is not in this team"),
+    193 => TooManyTeams { max: u64 } ("there cannot be more than {max} teams"),
+    194 => TeamFull { max: u64 } ("a team cannot have more than {max} members"),
+    195 => InTooManyTeams { max: u64 } ("a user cannot be in more than {max} teams"),
     /// The record was changed after the proposer read it.
     150 => StaleVolume ("the volume's record was changed in the meantime"),
     151 => InvalidVolume ("a volume's nodes must be members, each named once, or twice for shards"),

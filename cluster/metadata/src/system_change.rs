@@ -5,6 +5,7 @@ use onggi_storage_engine::format::{Decoder, Encoder, Level, Record};
 
 use crate::account::iam::{IamChange, KeyRights, LimitedKeyRecord};
 use crate::account::person::PersonChange;
+use crate::account::team::TeamChange;
 use crate::account::{AccessKeyRecord, SetPassword};
 use crate::backup::RestoreCluster;
 use crate::field::Field;
@@ -179,6 +180,9 @@ pub enum SystemChange {
     /// `UpdateAccessKey` and `DeleteAccessKey` also change limited keys.
     #[tag(91)]
     CreateLimitedKey { key: LimitedKeyRecord },
+    /// Needs format level 3.
+    #[tag(150)]
+    ChangeTeam(TeamChange),
     /// Needs format level 3. Creates a key for another user, limited if it has `rights`, and notes who made it.
     #[tag(95)]
     CreateKeyAsAdmin { key: AccessKeyRecord, rights: Option<KeyRights>, expires_ms: Option<u64>, maker: String },

@@ -86,6 +86,7 @@ fn of_owner(change: &OwnerChange) -> WriteFor {
         },
         OwnerChange::Tree { change, .. }
         | OwnerChange::TreeBelow { change, .. }
+        | OwnerChange::TreeThroughTeam { change, .. }
         | OwnerChange::TreeShared { change, .. } => of_tree(change),
         _ => WriteFor::Changing,
     }

@@ -5,7 +5,7 @@
 use crate::account::iam::{KeyRights, LimitedKeyRecord};
 use crate::account::{
     AccessKeyRecord, ClusterRecord, GrantKind, GrantRecord, KeyMakerRecord, PasswordRecord, RenewGrant, ReplacedToken,
-    SetPassword, TouchGrant, UserRecord, iam, person, query,
+    SetPassword, TouchGrant, UserRecord, iam, person, query, team,
 };
 use crate::apply::{Decision, Draft};
 use crate::backup;
@@ -84,6 +84,7 @@ pub(crate) fn delete_user(draft: &mut Draft<'_>, user: UserId) -> Decision<Outco
         return Ok(Outcome::Unfinished);
     }
     person::delete(draft, user)?;
+    team::leave_all(draft, user)?;
     draft.delete(SystemSpace.password(user));
     draft.delete(SystemSpace.user_home(user));
     draft.delete(SystemSpace.user_rate(user));

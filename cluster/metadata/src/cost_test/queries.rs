@@ -6,7 +6,7 @@ use super::objects::{DESTINATION, HISTORY, LOCKED, MAIN, TARGET, UPLOAD};
 use super::trees::{SESSION, at, entry, path};
 use super::*;
 use crate::account::iam::{self, ListIdentities, Term};
-use crate::account::{self, UserRecord, person};
+use crate::account::{self, UserRecord, person, team};
 use crate::id::{EntryId, GrantId, LinkId, NodeId, TokenId, VolumeId};
 use crate::key::{BucketSpace, SystemSpace};
 use crate::object::Content;
@@ -34,6 +34,7 @@ macro_rules! measure {
 
 pub(super) fn measure(bed: &mut Bed) {
     of_accounts(bed);
+    of_teams(bed);
     of_cluster(bed);
     of_buckets(bed);
     of_trees(bed);
@@ -71,6 +72,22 @@ fn of_accounts(bed: &mut Bed) {
         person::unchecked(view, 0, PAGE);
         iam::limited_keys(view, ANN);
         iam::attachments(view, ANN, &["policy/all".to_owned()]);
+    }
+}
+
+fn of_teams(bed: &mut Bed) {
+    let (big, groups) = (system::big_team(bed), [system::team_named("none")]);
+    measure! { bed, view, FLAT:
+        team::team(view, big);
+        team::team_by_key(view, "t1");
+        team::members(view, big, PAGE);
+        team::membership(view, big, ANN);
+        team::teams_of(view, ANN);
+    }
+    measure! { bed, view, LINEAR:
+        team::teams(view);
+        team::shares(view, big);
+        team::plan(view, ANN, &groups);
     }
 }
 

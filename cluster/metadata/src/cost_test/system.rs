@@ -4,9 +4,10 @@ use super::*;
 use crate::account::SetPassword;
 use crate::account::iam::{IamKind, IamPolicy, IamUpdate, KeyRights, LimitedKeyRecord};
 use crate::account::person::PersonChange;
+use crate::account::team::{self, TeamChange, TeamName};
 use crate::backup::RestoreCluster;
 use crate::command::Split;
-use crate::id::{GroupId, HostId, NodeId, OwnerKey, TokenId, VolumeId};
+use crate::id::{EntryId, GroupId, HostId, NodeId, OwnerKey, TokenId, VolumeId};
 use crate::master_keys::MasterKeysRecord;
 use crate::membership::disk_kind::{DiskKind, DiskKindRecord};
 use crate::membership::partition_map::PartitionMap;
@@ -72,12 +73,44 @@ pub(super) fn fill(bed: &mut Bed) {
         bed.commit(SystemChange::MarkLifecycle { user: ANN, bucket, has_changed: true });
         bed.commit(join_token(number));
     }
+    fill_teams(bed);
     let holders = vec![vec![NodeId(1)]; bed.size];
     bed.commit(SystemChange::CreateVolumes { last: VolumeId(0), data_shards: 0, holders });
 }
 
+pub(super) fn team_named(name: &str) -> TeamName {
+    TeamName { name: name.to_owned(), key: name.to_owned() }
+}
+
+/// The team that has all users but ann.
+pub(super) fn big_team(bed: &Bed) -> UserId {
+    team::team_by_key(&bed.disk, "t0").unwrap().unwrap().id
+}
+
+fn fill_teams(bed: &mut Bed) {
+    for number in 0..bed.size as u64 {
+        bed.commit(SystemChange::ChangeTeam(TeamChange::CreateTeam { name: team_named(&format!("t{number}")) }));
+        let team = big_team(bed);
+        bed.commit(SystemChange::ChangeTeam(TeamChange::AddToTeam { team, user: UserId(ANN.0 + 1 + number) }));
+        bed.commit(SystemChange::ChangeTeam(TeamChange::NoteShare { team, by: ANN, folder: EntryId(number) }));
+    }
+}
+
+fn teams(bed: &mut Bed) {
+    let (team, folder, change) = (big_team(bed), EntryId(u64::MAX), SystemChange::ChangeTeam);
+    bed.linear(change(TeamChange::CreateTeam { name: team_named("new") }));
+    bed.flat(change(TeamChange::AddToTeam { team, user: ANN }));
+    bed.flat(change(TeamChange::RemoveFromTeam { team, user: ANN }));
+    bed.linear(change(TeamChange::FollowGroups { user: ANN, groups: vec![team_named("group")] }));
+    bed.flat(change(TeamChange::FollowGroups { user: UserId::ROOT, groups: vec![team_named("group")] }));
+    bed.linear(change(TeamChange::NoteShare { team, by: ANN, folder }));
+    bed.flat(change(TeamChange::ForgetShare { team, by: ANN, folder, noted_ms: bed.time_ms }));
+    bed.linear(change(TeamChange::DeleteTeam { team }));
+}
+
 pub(super) fn measure(bed: &mut Bed) {
     iam(bed);
+    teams(bed);
     accounts(bed);
     buckets(bed);
     regions(bed);

@@ -210,6 +210,8 @@ fn sharing(bed: &mut Bed) {
     bed.flat(TreeChange::CountDownload { link });
     bed.flat(TreeChange::RemoveLink { link });
     bed.flat(OwnerChange::TreeShared { folder, bucket, author: author(ANN), quota_bytes: None, change: put("z") });
+    let (team, author_in_team, change) = (UserId(3), author(UserId(u64::MAX)), put("z"));
+    bed.flat(OwnerChange::TreeThroughTeam { team, folder, bucket, author: author_in_team, quota_bytes: None, change });
     let below = Below { folder, seen: None, kept: None };
     bed.flat(OwnerChange::TreeBelow { below, bucket, author: author(ANN), quota_bytes: None, change: put("z") });
     bed.flat(TreeChange::RemoveMember { folder, user: ANN });

@@ -181,6 +181,20 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         (SystemSpace.split(GroupId(7)), Key::System(SystemKey::Split(GroupId(7)))),
         (SystemSpace.password(UserId(2)), Key::System(SystemKey::Password(UserId(2)))),
         (SystemSpace.named_key("k"), Key::System(SystemKey::NamedKey { name: text("k") })),
+        (SystemSpace.team(UserId(3)), Key::System(SystemKey::Team(UserId(3)))),
+        (SystemSpace.team_name("t"), Key::System(SystemKey::TeamName { folded: text("t") })),
+        (
+            SystemSpace.team_member(UserId(3), UserId(2)),
+            Key::System(SystemKey::TeamMember { team: UserId(3), user: UserId(2) }),
+        ),
+        (
+            SystemSpace.user_team(UserId(2), UserId(3)),
+            Key::System(SystemKey::UserTeam { user: UserId(2), team: UserId(3) }),
+        ),
+        (
+            SystemSpace.team_share(UserId(3), UserId(2), entry),
+            Key::System(SystemKey::TeamShare { team: UserId(3), by: UserId(2), folder: entry }),
+        ),
         (SystemSpace.person(UserId(2)), Key::System(SystemKey::Person(UserId(2)))),
         (SystemSpace.subject("s"), Key::System(SystemKey::Subject { subject: text("s") })),
         (SystemSpace.levels(), Key::System(SystemKey::Levels)),

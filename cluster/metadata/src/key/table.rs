@@ -345,6 +345,18 @@ keys! {
             iam_names_under(account: UserId, term: Escaped);
         /// `NamedKeyRecord`
         0x22 named_key = NamedKey { name: String }, named_keys();
+        /// `TeamRecord`
+        0x70 team = Team(UserId), teams();
+        /// `UserId` of the team with this folded name.
+        0x71 team_name = TeamName { folded: String };
+        /// A mark for each row of `user_team`.
+        0x72 team_member = TeamMember { team: UserId, user: UserId }, team_members(team: UserId);
+        /// `TeamMemberRecord`
+        0x73 user_team = UserTeam { user: UserId, team: UserId }, user_teams(user: UserId);
+        /// `SharedRecord`: a folder that the team may have access to.
+        0x74 team_share = TeamShare { team: UserId, by: UserId, folder: EntryId },
+            team_shares(team: UserId),
+            team_shares_by(team: UserId, by: UserId);
         /// `PersonRecord`
         0x23 person = Person(UserId), persons();
         /// `UserId` of the person whom an identity provider knows under this name.

@@ -9,7 +9,7 @@ pub(crate) mod draft;
 
 use crate::apply::{Decision, Draft};
 use crate::bucket::{self, Versioning};
-use crate::id::{BucketId, EntryId, OwnerKey};
+use crate::id::{BucketId, EntryId, OwnerKey, UserId};
 use crate::outcome::{Outcome, Refusal};
 use crate::tree::apply::draft::TreeDraft;
 use crate::tree::command::{Below, TreeChange};
@@ -47,8 +47,12 @@ pub(crate) struct Change<'c> {
 pub(crate) enum Begin<'c> {
     Root,
     Below(&'c Below),
-    /// At this folder: the author is a member of it, and may change nothing else.
-    Shared(EntryId),
+    /// At this folder: the author is a member of it, and may change nothing else. `holder` has the member record: the
+    /// author, or a team of theirs.
+    Shared {
+        folder: EntryId,
+        holder: UserId,
+    },
 }
 
 pub(crate) fn create(draft: &mut Draft<'_>, owner: OwnerKey, name: &str) -> Decision<Outcome> {
@@ -77,8 +81,8 @@ pub(crate) fn change(draft: &mut Draft<'_>, owner: OwnerKey, change: &Change<'_>
             let placed = below::placed(&tree, below.folder, change.change)?;
             decide(&mut tree, &placed)?
         }
-        Begin::Shared(folder) => {
-            let shared = member::admit(&tree, folder, change.change)?;
+        Begin::Shared { folder, holder } => {
+            let shared = member::admit(&tree, folder, holder, change.change)?;
             shared.shown(decide(&mut tree, &shared.change)?)
         }
         Begin::Root => decide(&mut tree, change.change)?,

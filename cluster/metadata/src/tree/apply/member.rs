@@ -52,13 +52,18 @@ pub(crate) struct Admitted {
     folder: Option<SharedFolder>,
 }
 
-pub(crate) fn admit(tree: &TreeDraft<'_, '_>, folder: EntryId, change: &TreeChange) -> Decision<Admitted> {
+pub(crate) fn admit(
+    tree: &TreeDraft<'_, '_>,
+    folder: EntryId,
+    holder: UserId,
+    change: &TreeChange,
+) -> Decision<Admitted> {
     let (view, user) = (tree.bucket.draft.view(), tree.author.user);
     // A member may always leave, whatever the role, and also while the folder is in the trash.
     if *change == (TreeChange::RemoveMember { folder, user }) {
         return Ok(Admitted { change: change.clone(), folder: None });
     }
-    let folder = SharedFolder::open(view, tree.space, folder, user)?.ok_or(Refusal::NotAMember)?;
+    let folder = SharedFolder::open(view, tree.space, folder, holder)?.ok_or(Refusal::NotAMember)?;
     if !folder.is_editor() {
         return Err(Refusal::RoleForbids.into());
     }

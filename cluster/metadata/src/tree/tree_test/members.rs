@@ -356,3 +356,23 @@ fn nobody_fills_the_list_of_somebody_else() {
     assert_eq!(note(MEMBER, 999), Outcome::Done, "again");
     assert_eq!(note(UserId(8), 1_000), Outcome::Done);
 }
+
+#[test]
+fn who_comes_through_a_team_has_its_role_and_cannot_end_its_share() {
+    let mut bed = Bed::new();
+    bed.change(TreeChange::CreateFolder { path: path("in"), rename: None });
+    let (folder, team) = (bed.entry("in"), UserId(8));
+    let through_team = |change| {
+        let author = Author { user: MEMBER, device: "test".to_owned() };
+        OwnerChange::TreeThroughTeam { team, folder, bucket: TREE, author, quota_bytes: None, change }
+    };
+    let create = || through_team(TreeChange::CreateFolder { path: path("new"), rename: None });
+    bed.let_in(folder, MemberRole::Editor);
+    assert_eq!(bed.group.commit(create()), Outcome::Refused(Refusal::NotAMember));
+    bed.change(TreeChange::SetMember { folder, user: team, role: MemberRole::Viewer });
+    assert_eq!(bed.group.commit(create()), Outcome::Refused(Refusal::RoleForbids));
+    bed.change(TreeChange::SetMember { folder, user: team, role: MemberRole::Editor });
+    assert!(matches!(bed.group.commit(create()), Outcome::EntryChanged(changed) if changed.path == "/new"));
+    let end = through_team(TreeChange::RemoveMember { folder, user: team });
+    assert_eq!(bed.group.commit(end), Outcome::Refused(Refusal::RoleForbids));
+}

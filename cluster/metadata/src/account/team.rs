@@ -1,0 +1,302 @@
+//! Teams: named sets of users, with whom folders and buckets are shared (docs/internals/authorization.md).
+//! Owns: the limits, which memberships a directory may change, and the notes by which members find shared folders.
+//! Does not own: what a team may access (the member records of trees, and bucket policies).
+//! Cost: creating a team is linear in all teams, a change of a user's teams in those, and `NoteShare` in the user's notes
+//! for the team. `DeleteTeam` takes a step of the members and of the notes (`Draft::step`). Lists are linear.
+//! Invariant: no user ever has the number of a team. `team_member`, `user_team` and the count of members agree.
+
+use std::collections::BTreeMap;
+
+use super::ClusterRecord;
+use crate::apply::{Decision, Draft};
+use crate::backup;
+use crate::error::Result;
+use crate::field::{Field, Record};
+use crate::id::{EntryId, UserId};
+use crate::key::{self, Key, SystemKey, SystemSpace};
+use crate::outcome::{Outcome, Refusal};
+use crate::replication::query::rows;
+use crate::tree::SharedRecord;
+use crate::tree::query::shared_folder::Shared;
+use crate::view::{MetadataView, first_keys, record};
+
+const TEAMS_MAX: usize = 10_000;
+const MEMBERS_MAX: u64 = 10_000;
+/// A request for a shared folder reads all teams of its user.
+const TEAMS_OF_USER_MAX: usize = 200;
+/// Limit for each user who shares with a team, so that nobody can fill its list.
+const SHARED_BY_ONE_MAX: usize = 1_000;
+
+/// Names with equal keys are the same. The proposer folds them.
+#[derive(Clone, Debug, PartialEq, Eq, Field)]
+pub struct TeamName {
+    pub name: String,
+    pub key: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("team record")]
+pub struct TeamRecord {
+    pub id: UserId,
+    pub name: String,
+    pub key: String,
+    pub created_ms: u64,
+    /// It was made for the group of a directory or identity provider that has exactly this name.
+    pub is_from_group: bool,
+    pub members: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
+#[record("team member record")]
+pub struct TeamMemberRecord {
+    /// It ends when the user leaves the group. Otherwise an admin has added the user.
+    pub is_from_group: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub enum TeamChange {
+    #[tag(0)]
+    CreateTeam { name: TeamName },
+    /// Member records in trees and pins in policies stay, and admit nobody.
+    #[tag(1)]
+    DeleteTeam { team: UserId },
+    /// A membership that came from a group no longer depends on it.
+    #[tag(2)]
+    AddToTeam { team: UserId, user: UserId },
+    #[tag(3)]
+    RemoveFromTeam { team: UserId, user: UserId },
+    /// Carries out the `plan` for these groups, which are all that the user is in.
+    #[tag(4)]
+    FollowGroups { user: UserId, groups: Vec<TeamName> },
+    /// Like `OwnerChange::NoteShared`, for a team.
+    #[tag(5)]
+    NoteShare { team: UserId, by: UserId, folder: EntryId },
+    /// Removes the note, unless it was renewed since `noted_ms`.
+    #[tag(6)]
+    ForgetShare { team: UserId, by: UserId, folder: EntryId, noted_ms: u64 },
+}
+
+/// What makes a user's teams agree with their groups.
+#[derive(Debug, Default, PartialEq)]
+pub struct Plan {
+    pub leave: Vec<UserId>,
+    pub join: Vec<UserId>,
+    pub create: Vec<TeamName>,
+}
+
+// ---- queries ----
+
+pub fn team(view: &dyn MetadataView, team: UserId) -> Result<Option<TeamRecord>> {
+    record(view, &SystemSpace.team(team))
+}
+
+pub fn team_by_key(view: &dyn MetadataView, key: &str) -> Result<Option<TeamRecord>> {
+    match record::<UserId>(view, &SystemSpace.team_name(key))? {
+        Some(found) => team(view, found),
+        None => Ok(None),
+    }
+}
+
+/// All teams, by number.
+pub fn teams(view: &dyn MetadataView) -> Result<Vec<TeamRecord>> {
+    rows(view, &SystemSpace.teams(), usize::MAX, |_, value| Ok(TeamRecord::from_bytes(value)?))
+}
+
+/// The first `limit` members of a team, by number.
+pub fn members(view: &dyn MetadataView, team: UserId, limit: usize) -> Result<Vec<UserId>> {
+    rows(view, &SystemSpace.team_members(team), limit, |key, _| match key {
+        Key::System(SystemKey::TeamMember { user, .. }) => Ok(user),
+        other => Err(key::out_of_place(&other)),
+    })
+}
+
+pub fn membership(view: &dyn MetadataView, team: UserId, user: UserId) -> Result<Option<TeamMemberRecord>> {
+    record(view, &SystemSpace.user_team(user, team))
+}
+
+/// The teams of a user, by number.
+pub fn teams_of(view: &dyn MetadataView, user: UserId) -> Result<Vec<(UserId, TeamMemberRecord)>> {
+    rows(view, &SystemSpace.user_teams(user), usize::MAX, |key, value| match key {
+        Key::System(SystemKey::UserTeam { team, .. }) => Ok((team, TeamMemberRecord::from_bytes(value)?)),
+        other => Err(key::out_of_place(&other)),
+    })
+}
+
+/// The folders and files that were noted for a team.
+pub fn shares(view: &dyn MetadataView, team: UserId) -> Result<Vec<Shared>> {
+    rows(view, &SystemSpace.team_shares(team), usize::MAX, |key, value| match key {
+        Key::System(SystemKey::TeamShare { by, folder, .. }) => {
+            Ok(Shared { by, folder, noted_ms: SharedRecord::from_bytes(value)?.noted_ms })
+        }
+        other => Err(key::out_of_place(&other)),
+    })
+}
+
+/// A group is left out if its name belongs to another team, or if a limit is reached, so that no sign-in fails for that.
+pub fn plan(view: &dyn MetadataView, user: UserId, groups: &[TeamName]) -> Result<Plan> {
+    let (mut found, mut missing) = (BTreeMap::new(), BTreeMap::new());
+    for group in groups {
+        match team_by_key(view, &group.key)? {
+            // To a provider, another spelling may be another group.
+            Some(team) if team.is_from_group && team.name == group.name => {
+                found.insert(team.id, team.members);
+            }
+            Some(_) => {}
+            None => {
+                missing.entry(group.key.as_str()).or_insert(group);
+            }
+        }
+    }
+    let (mut plan, mut free) = (Plan::default(), TEAMS_OF_USER_MAX);
+    for (team, member) in teams_of(view, user)? {
+        match found.remove(&team).is_none() && member.is_from_group {
+            true => plan.leave.push(team),
+            false => free = free.saturating_sub(1),
+        }
+    }
+    plan.join.extend(found.into_iter().filter(|(_, members)| *members < MEMBERS_MAX).map(|(team, _)| team).take(free));
+    if !missing.is_empty() {
+        let free = (free - plan.join.len()).min(teams_left(view)?);
+        plan.create.extend(missing.into_values().take(free).cloned());
+    }
+    Ok(plan)
+}
+
+/// Returns how many teams can still be created.
+fn teams_left(view: &dyn MetadataView) -> Result<usize> {
+    Ok(TEAMS_MAX - first_keys(view, &SystemSpace.teams(), TEAMS_MAX)?.len())
+}
+
+// ---- decisions ----
+
+pub(crate) fn change(draft: &mut Draft<'_>, change: &TeamChange) -> Decision<Outcome> {
+    match change {
+        TeamChange::CreateTeam { name } => {
+            if draft.exists(&SystemSpace.team_name(&name.key))? {
+                return Err(Refusal::TeamExists.into());
+            }
+            if teams_left(draft.view())? == 0 {
+                return Err(Refusal::TooManyTeams { max: TEAMS_MAX as u64 }.into());
+            }
+            create(draft, name, false)?;
+        }
+        TeamChange::DeleteTeam { team } => return delete(draft, *team),
+        TeamChange::AddToTeam { team, user } => {
+            check_user(draft, *user)?;
+            let current = teams_of(draft.view(), *user)?;
+            if current.len() >= TEAMS_OF_USER_MAX && current.iter().all(|(other, _)| other != team) {
+                return Err(Refusal::InTooManyTeams { max: TEAMS_OF_USER_MAX as u64 }.into());
+            }
+            join(draft, *team, *user, false)?;
+        }
+        TeamChange::RemoveFromTeam { team, user } => leave(draft, *team, *user)?,
+        TeamChange::FollowGroups { user, groups } => follow(draft, *user, groups)?,
+        TeamChange::NoteShare { team, by, folder } => note_share(draft, *team, *by, *folder)?,
+        TeamChange::ForgetShare { team, by, folder, noted_ms } => {
+            let key = SystemSpace.team_share(*team, *by, *folder);
+            if draft.get::<SharedRecord>(&key)? == Some(SharedRecord { noted_ms: *noted_ms }) {
+                draft.delete(key);
+            }
+        }
+    }
+    Ok(Outcome::Done)
+}
+
+/// Called for a user who is deleted.
+pub(super) fn leave_all(draft: &mut Draft<'_>, user: UserId) -> Decision<()> {
+    for (team, _) in teams_of(draft.view(), user)? {
+        leave(draft, team, user)?;
+    }
+    Ok(())
+}
+
+fn check_user(draft: &Draft<'_>, user: UserId) -> Decision<()> {
+    match draft.exists(&SystemSpace.user(user))? {
+        true => Ok(()),
+        false => Err(Refusal::NoSuchUser.into()),
+    }
+}
+
+fn existing(draft: &Draft<'_>, id: UserId) -> Decision<TeamRecord> {
+    Ok(team(draft.view(), id)?.ok_or(Refusal::NoSuchTeam)?)
+}
+
+fn create(draft: &mut Draft<'_>, name: &TeamName, is_from_group: bool) -> Decision<UserId> {
+    backup::check_idle(draft)?;
+    let mut cluster: ClusterRecord = draft.get(&SystemSpace.cluster())?.ok_or(Refusal::NoSuchUser)?;
+    cluster.last_user += 1;
+    draft.put(SystemSpace.cluster(), &cluster);
+    let (id, created_ms, TeamName { name, key }) = (UserId(cluster.last_user), draft.time_ms, name.clone());
+    draft.put(SystemSpace.team_name(&key), &id);
+    draft.put(SystemSpace.team(id), &TeamRecord { id, name, key, created_ms, is_from_group, members: 0 });
+    Ok(id)
+}
+
+/// The members go first, so that access ends before the notes are gone.
+fn delete(draft: &mut Draft<'_>, id: UserId) -> Decision<Outcome> {
+    let key = existing(draft, id)?.key;
+    let some = members(draft.view(), id, draft.step())?;
+    for user in &some {
+        leave(draft, id, *user)?;
+    }
+    if some.len() == draft.step() || !draft.delete_step(&SystemSpace.team_shares(id))? {
+        return Ok(Outcome::Unfinished);
+    }
+    draft.delete(SystemSpace.team_name(&key));
+    draft.delete(SystemSpace.team(id));
+    Ok(Outcome::Done)
+}
+
+fn join(draft: &mut Draft<'_>, id: UserId, user: UserId, is_from_group: bool) -> Decision<()> {
+    let team = existing(draft, id)?;
+    if membership(draft.view(), id, user)?.is_none() {
+        if team.members >= MEMBERS_MAX {
+            return Err(Refusal::TeamFull { max: MEMBERS_MAX }.into());
+        }
+        draft.put(SystemSpace.team(id), &TeamRecord { members: team.members + 1, ..team });
+        draft.put_mark(SystemSpace.team_member(id, user));
+    }
+    draft.put(SystemSpace.user_team(user, id), &TeamMemberRecord { is_from_group });
+    Ok(())
+}
+
+fn leave(draft: &mut Draft<'_>, id: UserId, user: UserId) -> Decision<()> {
+    let team = existing(draft, id)?;
+    if membership(draft.view(), id, user)?.is_none() {
+        return Err(Refusal::NotInTeam.into());
+    }
+    draft.put(SystemSpace.team(id), &TeamRecord { members: team.members.saturating_sub(1), ..team });
+    draft.delete(SystemSpace.team_member(id, user));
+    draft.delete(SystemSpace.user_team(user, id));
+    Ok(())
+}
+
+fn follow(draft: &mut Draft<'_>, user: UserId, groups: &[TeamName]) -> Decision<()> {
+    check_user(draft, user)?;
+    let plan = plan(draft.view(), user, groups)?;
+    for team in plan.leave {
+        leave(draft, team, user)?;
+    }
+    for team in plan.join {
+        join(draft, team, user, true)?;
+    }
+    for name in plan.create {
+        let team = create(draft, &name, true)?;
+        join(draft, team, user, true)?;
+    }
+    Ok(())
+}
+
+fn note_share(draft: &mut Draft<'_>, team: UserId, by: UserId, folder: EntryId) -> Decision<()> {
+    existing(draft, team)?;
+    let (key, others) = (SystemSpace.team_share(team, by, folder), SystemSpace.team_shares_by(team, by));
+    if !draft.exists(&key)? && first_keys(draft.view(), &others, SHARED_BY_ONE_MAX)?.len() == SHARED_BY_ONE_MAX {
+        return Err(Refusal::TooManyEntries { limit: SHARED_BY_ONE_MAX as u64 }.into());
+    }
+    let note = SharedRecord { noted_ms: draft.time_ms };
+    draft.put(key, &note);
+    Ok(())
+}
+
+#[cfg(test)]
+mod team_test;
