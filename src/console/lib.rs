@@ -18,7 +18,7 @@ use http::{HeaderMap, Uri};
 use crate::assets::{Caching, Requested};
 
 /// Paths that the app routes itself. Each of them is answered with the app, any other path with 404.
-const PAGES: [&str; 21] = [
+const PAGES: [&str; 22] = [
     "/",
     "/drive",
     "/drive/",
@@ -37,6 +37,7 @@ const PAGES: [&str; 21] = [
     "/access",
     "/overview",
     "/server",
+    "/server/teams",
     "/server/cluster",
     "/server/requests",
     "/s/{token}",

@@ -15,6 +15,8 @@ export interface SharedFolder {
   name: string
   owner: string
   role: MemberRole
+  /** The team that has this role, unless the user has it. */
+  team?: string
   since: string
   /** Set if a single file is shared. It is the only entry of its root. */
   entry?: FileEntry
@@ -24,16 +26,12 @@ export const set = (path: string, user: string, role: MemberRole) => call<Member
 export const remove = (path: string, user: string) => call('POST', '/members/remove', { path, user })
 export const leave = (root: string) => call('POST', '/shared/leave', { root })
 
-export async function list(path: string): Promise<Member[]> {
-  return (await call<{ members: Member[] }>('POST', '/members/list', { path })).members
-}
+export const list = (path: string) => call<{ members: Member[]; teams: { team: string; role: MemberRole }[] }>('POST', '/members/list', { path })
 
 /** Returns the number of members for each of at most 100 paths. */
 export const count = async (paths: string[]) => (await call<{ counts: number[] }>('POST', '/members/count', { paths })).counts
 
-export async function suggest(query: string, signal: AbortSignal): Promise<string[]> {
-  return (await call<{ users: string[] }>('POST', '/members/suggest', { query }, signal)).users
-}
+export const suggest = (query: string, signal: AbortSignal) => call<Record<'users' | 'teams', string[]>>('POST', '/members/suggest', { query }, signal)
 
 /** Returns what others share with this user, the newest first. */
 export async function shared(): Promise<SharedFolder[]> {

@@ -1,5 +1,5 @@
 // Maps the URL to a page. Only the URL stores which page is open.
-export type ServerTab = 'users' | 'cluster' | 'requests'
+export type ServerTab = 'users' | 'teams' | 'cluster' | 'requests'
 
 /** `folder` is where the search was begun, and `isWithin` limits it to that. The other fields may be empty, too. */
 export interface Sought {
@@ -49,7 +49,7 @@ export function routeOf(pathname: string, search: string): Route {
     case 'overview':
       return { page: first }
     case 'server':
-      return { page: 'server', tab: rest[0] === 'cluster' || rest[0] === 'requests' ? rest[0] : 'users' }
+      return { page: 'server', tab: rest[0] === 'teams' || rest[0] === 'cluster' || rest[0] === 'requests' ? rest[0] : 'users' }
     case 'access': {
       const query = new URLSearchParams(search)
       const [user, group] = [query.get('user'), query.get('group')]

@@ -9,6 +9,7 @@
   import { toasts } from '../app/toasts.svelte'
   import { attempt } from '../folder/actions'
   import BucketQuota from '../panels/BucketQuota.svelte'
+  import BucketTeams from '../panels/BucketTeams.svelte'
   import RuleCard from '../panels/RuleCard.svelte'
   import SettingCard from '../panels/SettingCard.svelte'
   import SettingCards from '../panels/SettingCards.svelte'
@@ -69,6 +70,7 @@
             <label><input type="checkbox" bind:checked={values.files} />{t('public_files')}</label>
             <label><input type="checkbox" disabled={!values.files} bind:checked={values.names} />{t('public_names')}</label>
           </div>
+          {#if !ofDrive}<BucketTeams bind:teams={values.teams} />{/if}
         {/snippet}
       </SettingCard>
       <SettingCard

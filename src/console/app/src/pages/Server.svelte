@@ -8,6 +8,7 @@
   import RateLimits from '../server/RateLimits.svelte'
   import Requests from '../server/Requests.svelte'
   import Targets from '../server/Targets.svelte'
+  import Teams from '../server/Teams.svelte'
   import Users from '../server/Users.svelte'
   import Notice from '../ui/Notice.svelte'
   import Page from '../ui/Page.svelte'
@@ -17,6 +18,7 @@
   const LOOK_MS = 3000
   const tabs = [
     ['users', '/server'],
+    ['teams', '/server/teams'],
     ['cluster', '/server/cluster'],
     ['requests', '/server/requests'],
   ] as const
@@ -37,6 +39,8 @@
   </nav>
   {#if tab === 'cluster'}
     <Cluster {overview} everyMs={LOOK_MS} />
+  {:else if tab === 'teams'}
+    <Teams />
   {:else if tab === 'requests'}
     <Requests />
   {:else}
@@ -55,6 +59,7 @@
   nav {
     display: flex;
     flex: none;
+    flex-wrap: wrap;
     max-width: 46rem;
     border-bottom: 1px solid var(--line);
   }

@@ -53,15 +53,15 @@
     {#if shared.folders && shared.folders.length > 0}
       <ul>
         {#each shared.folders as folder (folder.root)}
-          {@const { name, owner, role, entry } = folder}
+          {@const { name, owner, role, team, entry } = folder}
           {@const since = t('with_me_since', { owner, date: dateTime(folder.since) })}
-          <Row {name} marks={[...(fresh.has(folder.root) ? [t('with_me_new')] : []), t(`member_${role}`)]} note="{entry ? bytes(entry.size) : t('with_me_folder')} · {since}">
+          <Row {name} marks={[...(fresh.has(folder.root) ? [t('with_me_new')] : []), t(`member_${role}`)]} note="{entry ? bytes(entry.size) : t('with_me_folder')} · {since}{team ? ` · ${team}` : ''}">
             {#if entry && role === 'editor'}
               <IconButton icon="upload" label={t('with_me_replace', { name })} onclick={() => pick(entry)} />
               <IconButton icon="history" label={t('versions_of', { name })} onclick={() => (dialogs.open = { is: 'versions', entry, among: [] })} />
             {/if}
             <Button weight="main" aria-label={t('with_me_open', { name })} onclick={() => (entry ? open(entry, []) : router.go(driveAddress(members.pathOf(folder))))}>{t('open')}</Button>
-            <Button aria-label={t('with_me_leave_folder', { name })} onclick={() => leave(folder.root)}>{t('with_me_leave')}</Button>
+            {#if !team}<Button aria-label={t('with_me_leave_folder', { name })} onclick={() => leave(folder.root)}>{t('with_me_leave')}</Button>{/if}
           </Row>
         {/each}
       </ul>

@@ -6,7 +6,7 @@
   import * as actions from '../folder/actions'
   import Conflict from '../upload/Conflict.svelte'
   import FilesFromApps from '../upload/FilesFromApps.svelte'
-  import { t } from '../words/words'
+  import { managing, t } from '../words/words'
   import FolderPicker from './FolderPicker.svelte'
   import Keys from './Keys.svelte'
   import NameDialog from './NameDialog.svelte'
@@ -32,7 +32,7 @@
   <FolderPicker entries={open.entries} copying={open.is === 'copy'} {close} />
 {:else if open?.is === 'share'}
   {@const { entry } = open}
-  {#await import('./Share.svelte').catch(unloaded) then loaded}{#if loaded}<loaded.default {entry} {close} />{/if}{/await}
+  {#await managing(import('./Share.svelte')).catch(unloaded) then loaded}{#if loaded}<loaded.default {entry} {close} />{/if}{/await}
 {:else if open?.is === 'versions'}
   {@const { entry } = open}
   {#await import('./Versions.svelte').catch(unloaded) then loaded}{#if loaded}<loaded.default {entry} {close} />{/if}{/await}

@@ -1,80 +1,86 @@
-<!-- The members of a shared folder or file, and a form to add one. -->
+<!-- The users and teams that are members of a shared folder or file, and a form to add one. -->
 <script lang="ts">
   import * as members from '../api/members'
+  import * as teams from '../api/teams'
   import { toasts } from '../app/toasts.svelte'
   import { attempt } from '../folder/actions'
   import Button from '../ui/Button.svelte'
-  import Field from '../ui/Field.svelte'
   import Row from '../ui/Row.svelte'
   import ShortForm from '../ui/ShortForm.svelte'
   import { t } from '../words/words'
+  import NameField from './NameField.svelte'
+
+  type Kind = 'user' | 'team'
+  type Member = { kind: Kind; name: string; role: members.MemberRole }
 
   const { path }: { path: string } = $props()
-  const TYPING_MS = 150
   const roles: members.MemberRole[] = ['viewer', 'editor']
-  let list = $state.raw<members.Member[]>([])
-  let user = $state('')
-  let role = $state<members.MemberRole>('viewer')
-  let suggested = $state.raw<string[]>([])
-  const id = $props.id()
+  const kinds: Kind[] = ['user', 'team']
+  let list = $state.raw<Member[]>([])
+  const wish = $state<Member>({ kind: 'user', name: '', role: 'viewer' })
 
-  $effect(() => {
-    const [typed, left] = [user.trim(), new AbortController()]
-    // Without suggestions, a name can still be typed in full.
-    const timer = setTimeout(() => typed && members.suggest(typed, left.signal).then((names) => (suggested = names), () => {}), TYPING_MS)
-    return () => {
-      clearTimeout(timer)
-      left.abort()
-    }
-  })
-
-  const load = () => attempt(async () => (list = await members.list(path)))
+  const load = () =>
+    attempt(async () => {
+      const found = await members.list(path)
+      list = [
+        ...found.teams.map(({ team, role }): Member => ({ kind: 'team', name: team, role })),
+        ...found.members.map(({ user, role }): Member => ({ kind: 'user', name: user, role })),
+      ]
+    })
   void load()
+
+  const set = ({ kind, name, role }: Member) => (kind === 'team' ? teams.share : members.set)(path, name.trim(), role)
 
   const add = () =>
     attempt(async () => {
-      await members.set(path, user.trim(), role)
-      user = ''
+      await set(wish)
+      wish.name = ''
       await load()
     })
 
-  async function change(member: members.Member, select: HTMLSelectElement) {
-    const changed = await attempt(() => members.set(path, member.user, select.value as members.MemberRole))
+  async function change(member: Member, select: HTMLSelectElement) {
+    const changed = await attempt(() => set({ ...member, role: select.value as members.MemberRole }))
     if (changed) toasts.say(t('user_saved'))
     else select.value = member.role
     await load()
   }
 
-  const remove = (name: string) =>
+  const remove = ({ kind, name }: Member) =>
     attempt(async () => {
-      await members.remove(path, name)
+      await (kind === 'team' ? teams.unshare : members.remove)(path, name)
       await load()
     })
 </script>
 
 <div>
   <ShortForm submit={add}>
-    <Field label={t('member_user')} required autocomplete="off" autocapitalize="none" list={id} bind:value={user} />
-    <datalist {id}>{#each suggested as name (name)}<option value={name}></option>{/each}</datalist>
-    <select aria-label={t('member_role')} bind:value={role}>
-      {#each roles as name (name)}<option value={name}>{t(`member_${name}`)}</option>{/each}
+    <select aria-label={t('member_kind')} bind:value={wish.kind}>
+      {#each kinds as kind (kind)}<option value={kind}>{t(`member_kind_${kind}`)}</option>{/each}
+    </select>
+    <NameField isTeam={wish.kind === 'team'} bind:value={wish.name} />
+    <select aria-label={t('member_role')} bind:value={wish.role}>
+      {#each roles as role (role)}<option value={role}>{t(`member_${role}`)}</option>{/each}
     </select>
     <Button type="submit">{t('member_add')}</Button>
   </ShortForm>
 </div>
 <ul>
-  {#each list as { user, role } (user)}
-    <Row name={user} note="">
-      <select aria-label={t('member_role_of', { name: user })} value={role} onchange={(event) => change({ user, role }, event.currentTarget)}>
-        {#each roles as name (name)}<option value={name}>{t(`member_${name}`)}</option>{/each}
+  {#each list as member (`${member.kind} ${member.name}`)}
+    {@const { kind, name } = member}
+    <Row {name} marks={kind === 'team' ? [t('member_kind_team')] : []} note="">
+      <select aria-label={t('member_role_of', { name })} value={member.role} onchange={(event) => change(member, event.currentTarget)}>
+        {#each roles as role (role)}<option value={role}>{t(`member_${role}`)}</option>{/each}
       </select>
-      <Button weight="quiet" danger aria-label={t('member_remove_user', { name: user })} onclick={() => remove(user)}>{t('member_remove')}</Button>
+      <Button weight="quiet" danger aria-label={t('member_remove_user', { name })} onclick={() => remove(member)}>{t('member_remove')}</Button>
     </Row>
   {/each}
 </ul>
 
 <style>
-  div :global(form .field),
+  div :global(form .field) {
+    flex-basis: 60%;
+    min-width: 0;
+  }
   ul :global(li .words) {
     flex-basis: 5rem;
     min-width: 0;

@@ -46,17 +46,44 @@ function isSameJson(one: string, other: string): boolean {
 
 const arn = 'arn:aws:s3:'
 
-export const publicAccess: Form<{ files: boolean; names: boolean }> = {
+export interface TeamAccess {
+  name: string
+  writes: boolean
+}
+
+const TEAM = 'arn:aws:iam:::team/'
+const TEAM_READS = ['s3:GetBucketLocation', 's3:ListBucket', 's3:GetObject']
+const TEAM_WRITES = [...TEAM_READS, 's3:PutObject', 's3:DeleteObject', 's3:AbortMultipartUpload', 's3:ListMultipartUploadParts']
+
+function statementsIn(document: string): { Principal?: '*' | { AWS?: unknown }; Action?: string | string[] }[] {
+  try {
+    return [JSON.parse(document).Statement ?? []].flat()
+  } catch {
+    return []
+  }
+}
+
+export const publicAccess: Form<{ files: boolean; names: boolean; teams: TeamAccess[] }> = {
   setting: 'policy',
-  blank: { files: false, names: false },
-  read: (document) => ({ files: document.includes('s3:GetObject'), names: document.includes('s3:ListBucket') }),
-  write: ({ files, names }, bucket) => {
-    const allow = (Action: string, Resource: string) => ({ Effect: 'Allow', Principal: '*', Action, Resource })
+  blank: { files: false, names: false, teams: [] },
+  read: (document) => {
+    const statements = statementsIn(document)
+    const isOpen = (action: string) => statements.some(({ Principal, Action }) => Principal === '*' && Action === action)
+    const teams = statements.flatMap(({ Principal, Action }) => {
+      const named = typeof Principal === 'object' ? String(Principal.AWS) : ''
+      return named.startsWith(TEAM) ? [{ name: named.slice(TEAM.length), writes: isSame(Action, TEAM_WRITES) }] : []
+    })
+    return { files: isOpen('s3:GetObject'), names: isOpen('s3:ListBucket'), teams }
+  },
+  write: ({ files, names, teams }, bucket) => {
+    const [whole, objects] = [`${arn}::${bucket}`, `${arn}::${bucket}/*`]
+    const allow = (Principal: unknown, Action: unknown, Resource: unknown) => ({ Effect: 'Allow', Principal, Action, Resource })
     const Statement = [
-      ...(files ? [allow('s3:GetObject', `${arn}::${bucket}/*`)] : []),
-      ...(files && names ? [allow('s3:ListBucket', `${arn}::${bucket}`)] : []),
+      ...(files ? [allow('*', 's3:GetObject', objects)] : []),
+      ...(files && names ? [allow('*', 's3:ListBucket', whole)] : []),
+      ...teams.map(({ name, writes }) => allow({ AWS: TEAM + name.trim() }, writes ? TEAM_WRITES : TEAM_READS, [whole, objects])),
     ]
-    return files ? JSON.stringify({ Version: '2012-10-17', Statement }, null, 2) : ''
+    return Statement.length > 0 ? JSON.stringify({ Version: '2012-10-17', Statement }, null, 2) : ''
   },
 }
 

@@ -18,6 +18,7 @@ const enabledRules = (root?: XmlNode) => all(root, 'Rule').filter((rule) => valu
 function ofAccess(document: string, bucket: Bucket): State {
   const chosen = chosenIn(publicAccess, document, bucket.name)
   if (bucket.public) return on(t(!chosen?.files ? 'now_public_other' : chosen.names ? 'now_public_names' : 'now_public'))
+  if (chosen?.teams.length && !chosen.files) return off(t('now_private_teams', { names: listed(chosen.teams.map(({ name }) => name)) }))
   return off(t(chosen === null ? 'now_private_policy' : chosen.files ? 'now_private_blocked' : 'now_private'))
 }
 

@@ -7,6 +7,10 @@
 const byMessage: Record<string, string> = {
   'there is no such user': '그런 사용자가 없습니다.',
   'there is already a user with this name': '같은 이름의 사용자가 이미 있습니다.',
+  'there is no such team': '그런 팀이 없습니다.',
+  'there is already a team with this name': '같은 이름의 팀이 이미 있습니다.',
+  'a team cannot have more than': '팀 구성원은 {count}명까지입니다.',
+  'a user cannot be in more than': '한 사용자는 팀 {count}개까지만 속할 수 있습니다.',
   'the user is disabled': '사용이 중지된 사용자입니다.',
   'the user name or the password is wrong': '사용자 이름이나 비밀번호가 틀렸습니다.',
   'the password must have at least': '비밀번호는 {count}자 이상이어야 합니다.',

@@ -1,0 +1,30 @@
+// API calls for teams: managing them, as `onggi admin team` does, and sharing with them.
+import { call } from './http'
+import type { MemberRole } from './members'
+
+export interface Team {
+  id: number
+  name: string
+  /** It was made for a group of a directory or identity provider. */
+  from_group: boolean
+  member_count: number
+}
+
+export interface TeamMember {
+  user: string
+  enabled: boolean
+  from_group: boolean
+}
+
+const TEAMS = '/admin/v1/teams'
+const named = (name: string) => `${TEAMS}/${encodeURIComponent(name)}`
+
+export const list = async () => (await call<{ teams: Team[] }>('GET', TEAMS)).teams
+export const create = (name: string) => call<Team>('POST', TEAMS, { name })
+export const erase = (name: string) => call('DELETE', named(name))
+export const members = async (name: string) => (await call<{ members: TeamMember[] }>('GET', `${named(name)}/members`)).members
+export const add = (name: string, user: string) => call('POST', `${named(name)}/members`, { user })
+export const remove = (name: string, user: string) => call('DELETE', `${named(name)}/members/${encodeURIComponent(user)}`)
+
+export const share = (path: string, team: string, role: MemberRole) => call('POST', '/members/set_team', { path, team, role })
+export const unshare = (path: string, team: string) => call('POST', '/members/remove_team', { path, team })
