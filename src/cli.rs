@@ -20,6 +20,7 @@ mod region;
 mod scrub;
 pub mod server;
 mod status;
+mod team;
 mod token;
 mod trace;
 mod user;

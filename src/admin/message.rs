@@ -9,6 +9,7 @@ pub mod lost;
 mod rate_limit;
 mod region;
 mod setup;
+mod team;
 
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +27,7 @@ pub use region::{
     RegionDrives, Resync, SendAgain, SentAgain,
 };
 pub use setup::{AppliedSetup, ApplySetup};
+pub use team::{AddTeamMember, CreateTeam, Team, TeamMember, TeamMembers, Teams};
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -15,5 +15,6 @@ pub(crate) mod outboxes;
 pub(crate) mod rate_limits;
 pub(crate) mod regions;
 pub(crate) mod storage;
+pub(crate) mod teams;
 pub(crate) mod users;
 pub(crate) mod wire;

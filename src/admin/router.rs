@@ -30,6 +30,7 @@ use crate::operations::notification_targets::{
 use crate::operations::outboxes::{compare_outbox, list_outboxes, replay, resync};
 use crate::operations::regions::{add_region, create_region_token, list_regions, remove_region, update_region};
 use crate::operations::storage::{confirm_clock, scrub_status, start_scrub, status};
+use crate::operations::teams;
 use crate::operations::users::{create_user, delete_user, hand_over, list_users, update_user};
 use crate::operations::{backup, encryption_keys, history, hosts, lost, rate_limits};
 use crate::setup::apply_setup;
@@ -87,6 +88,10 @@ impl AdminApi {
             .route(&path("/users/{name}/handover"), post(hand_over))
             .route(&path("/users/{name}/keys"), get(list_keys).post(create_key))
             .route(&path("/keys/{access_key}"), delete(delete_key).patch(update_key))
+            .route(&path("/teams"), get(teams::list).post(teams::create))
+            .route(&path("/teams/{name}"), delete(teams::delete))
+            .route(&path("/teams/{name}/members"), get(teams::members).post(teams::add))
+            .route(&path("/teams/{name}/members/{user}"), delete(teams::remove))
             .route(&path("/encryption-keys"), get(encryption_keys::list).post(encryption_keys::create))
             .route(&path("/encryption-keys/{name}"), delete(encryption_keys::delete).patch(encryption_keys::update))
             .route(&path("/encryption-keys/{name}/rotate"), post(encryption_keys::rotate))

@@ -1,4 +1,4 @@
-//! Setup: one document that declares users, keys, webhooks and buckets (docs/operate/install.md). Each start applies
+//! Setup: one document that declares users, teams, keys, webhooks and buckets (docs/operate/install.md). Each start applies
 //! it, and so does `POST /setup`.
 //! Owns: where the document and the values that it refers to come from.
 //! Invariant: a request brings those values along, so that no caller can read the server's files or variables.
@@ -9,6 +9,7 @@ mod document;
 #[cfg(test)]
 mod document_test;
 mod fields;
+mod team;
 
 use std::collections::BTreeMap;
 use std::io::Read;

@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 
 use crate::cli::{
     apply, bucket, clock, cluster, encryption_key, group, key, limit, lost, master_key, node, notification_target,
-    region, scrub, status, token, trace, user,
+    region, scrub, status, team, token, trace, user,
 };
 use onggi_base::config::tls::authority_path;
 use onggi_client::connection::ConnectionArguments;
@@ -24,6 +24,9 @@ enum Noun {
     /// Manage users
     #[command(subcommand)]
     User(user::UserCommand),
+    /// Manage teams and their members
+    #[command(subcommand)]
+    Team(team::TeamCommand),
     /// Manage the access keys of users
     #[command(subcommand)]
     Key(key::KeyCommand),
@@ -33,7 +36,7 @@ enum Noun {
     /// Manage the buckets of all users
     #[command(subcommand)]
     Bucket(bucket::BucketCommand),
-    /// Create and update the users, keys and buckets that a file declares
+    /// Create and update the users, teams, keys and buckets that a file declares
     Apply(apply::ApplyArguments),
     /// List the limits on requests and bytes per second; `limit` of `user`, `key` and `bucket` sets them
     Limits,
@@ -98,6 +101,7 @@ pub async fn run(arguments: AdminArguments) -> anyhow::Result<()> {
     let json = connection.json;
     match noun {
         Noun::User(command) => user::run(&client, command, json).await,
+        Noun::Team(command) => team::run(&client, command, json).await,
         Noun::Key(command) => key::run(&client, command, json).await,
         Noun::EncryptionKey(command) => encryption_key::run(&client, command, json).await,
         Noun::Bucket(command) => bucket::run(&client, command, json).await,

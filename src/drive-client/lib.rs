@@ -92,20 +92,22 @@ enum SignedIn {
         #[arg(long, default_value_t = 20)]
         limit: u32,
     },
-    /// Share a file or folder by link, or share a folder with another user
+    /// Share a file or folder by link, or with another user or a team
     Share(sharing::ShareArguments),
     /// List the folders and files that other users share with you
     Shared,
-    /// List the users that a folder or file is shared with
+    /// List the users and teams that a folder or file is shared with
     Members { path: String },
     /// List share links of a file or folder, or all of them
     Links { path: Option<String> },
-    /// Revoke a link, by the ID that `links` shows, or stop sharing a folder with a user
+    /// Revoke a link, by the ID that `links` shows, or stop sharing a folder with a user or a team
     Unshare {
         #[arg(value_name = "LINK|FOLDER")]
         shared: String,
         #[arg(long, value_name = "USER")]
         with: Option<String>,
+        #[arg(long, value_name = "TEAM", conflicts_with = "with")]
+        with_team: Option<String>,
     },
     /// Sync a local folder with a folder in the drive
     Sync(sync::SyncArguments),
@@ -153,8 +155,13 @@ async fn execute(arguments: DriveArguments) -> Result<()> {
         SignedIn::Links { path } => sharing::list_links(&client, path, json).await,
         SignedIn::Shared => sharing::shared(&client, json).await,
         SignedIn::Members { path } => sharing::list_members(&client, &path, json).await,
-        SignedIn::Unshare { shared, with: None } => sharing::revoke_link(&client, &shared, json).await,
-        SignedIn::Unshare { shared, with: Some(user) } => sharing::remove_member(&client, &shared, &user, json).await,
+        SignedIn::Unshare { shared, with_team: Some(team), .. } => {
+            sharing::remove_team(&client, &shared, &team, json).await
+        }
+        SignedIn::Unshare { shared, with: None, .. } => sharing::revoke_link(&client, &shared, json).await,
+        SignedIn::Unshare { shared, with: Some(user), .. } => {
+            sharing::remove_member(&client, &shared, &user, json).await
+        }
         SignedIn::Sync(arguments) => sync::sync(client, arguments, json).await,
         SignedIn::Restore { path, rev } => entries::restore_revision(&client, &path, &rev, json).await,
     }

@@ -19,7 +19,10 @@ pub struct ShareArguments {
     /// Share it with this user, instead of creating a link
     #[arg(long, value_name = "USER", conflicts_with_all = ["expires", "password", "password_stdin", "max_downloads"])]
     with: Option<String>,
-    /// Permission: for links, view, edit, or drop (upload only); for users, viewer or editor
+    /// Share it with everybody in this team
+    #[arg(long, value_name = "TEAM", conflicts_with_all = ["with", "expires", "password", "password_stdin", "max_downloads"])]
+    with_team: Option<String>,
+    /// Permission: for links, view, edit, or drop (upload only); for users and teams, viewer or editor
     #[arg(long, value_enum, default_value_t = Role::View)]
     role: Role,
     /// Expiry of the link: a duration like 7d, or a time like 2026-12-24T18:00:00Z
@@ -46,16 +49,12 @@ enum Role {
 }
 
 pub async fn share(client: &DriveClient, arguments: ShareArguments, json: bool) -> Result<()> {
-    let ShareArguments { path, with, role, expires, password, password_stdin, max_downloads } = arguments;
+    let ShareArguments { path, with, with_team, role, expires, password, password_stdin, max_downloads } = arguments;
     if let Some(user) = with {
-        let role = match role {
-            Role::View => "viewer",
-            Role::Edit => "editor",
-            Role::Drop => {
-                bail!("the role `drop` is only for links: share with a user as viewer or editor")
-            }
-        };
-        return add_member(client, &path, &user, role, json).await;
+        return add_member(client, &path, &user, member_role(role)?, json).await;
+    }
+    if let Some(team) = with_team {
+        return add_team(client, &path, &team, member_role(role)?, json).await;
     }
     let mut asked = json!({ "path": path, "role": role.to_possible_value().map(|role| role.get_name().to_owned()) });
     if let Some(expires) = expires {
@@ -73,6 +72,14 @@ pub async fn share(client: &DriveClient, arguments: ShareArguments, json: bool) 
     }
     println!("{}", text(&link["url"]));
     Ok(())
+}
+
+fn member_role(role: Role) -> Result<&'static str> {
+    match role {
+        Role::View => Ok("viewer"),
+        Role::Edit => Ok("editor"),
+        Role::Drop => bail!("the role `drop` is only for links: share with a user or team as viewer or editor"),
+    }
 }
 
 /// Lists the links of one entry, or all links.
@@ -124,6 +131,8 @@ struct SharedFolder {
     name: String,
     owner: String,
     role: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    team: Option<String>,
     since: String,
     /// `folder` or `file`.
     #[serde(rename = "type", skip_deserializing)]
@@ -153,16 +162,35 @@ async fn add_member(client: &DriveClient, path: &str, user: &str, role: &str, js
     Ok(())
 }
 
+async fn add_team(client: &DriveClient, path: &str, team: &str, role: &str, json: bool) -> Result<()> {
+    let member: Value = client.call("/members/set_team", &json!({ "path": path, "team": team, "role": role })).await?;
+    if json {
+        return output::print_json(&member);
+    }
+    println!("{path} is shared with team {team}, whose members can see it with `onggi drive shared`");
+    Ok(())
+}
+
+/// Lists the users, and then the teams.
 pub async fn list_members(client: &DriveClient, path: &str, json: bool) -> Result<()> {
     let answer: Value = client.call("/members/list", &json!({ "path": path })).await?;
+    let members: Vec<&Value> =
+        ["members", "teams"].iter().filter_map(|list| answer[*list].as_array()).flatten().collect();
     if json {
-        return output::print_json(&answer["members"]);
+        return output::print_json(&members);
     }
-    let members = answer["members"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let row = |member: &Value| [&member["user"], &member["role"], &member["since"]].map(text).to_vec();
-    let rows: Vec<_> = members.iter().map(row).collect();
+    let row = |member: &Value| {
+        let name = member["team"].as_str().map_or_else(|| text(&member["user"]), |team| format!("team {team}"));
+        vec![name, text(&member["role"]), text(&member["since"])]
+    };
+    let rows: Vec<_> = members.into_iter().map(row).collect();
     print!("{}", output::table(&["USER", "ROLE", "SINCE"], &rows));
     Ok(())
+}
+
+pub async fn remove_team(client: &DriveClient, path: &str, team: &str, json: bool) -> Result<()> {
+    let _: Value = client.call("/members/remove_team", &json!({ "path": path, "team": team })).await?;
+    output::done(json, &format!("{path} is not shared with team {team} any more"))
 }
 
 pub async fn remove_member(client: &DriveClient, path: &str, user: &str, json: bool) -> Result<()> {

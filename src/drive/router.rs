@@ -200,6 +200,8 @@ pub fn operations() -> Vec<UtoipaMethodRouter<DriveApi>> {
         routes!(links::update),
         routes!(links::revoke),
         routes!(members::set),
+        routes!(members::set_team),
+        routes!(members::remove_team),
         routes!(members::suggest),
         routes!(members::list),
         routes!(members::count),

@@ -147,14 +147,18 @@ impl BucketAccess {
         self.policy.as_ref().is_some_and(Policy::asks_for_tags)
     }
 
+    pub fn names_teams(&self) -> bool {
+        self.policy.as_ref().is_some_and(Policy::names_teams)
+    }
+
     /// Returns whether the policy may deny something to the owner.
     pub fn restricts_owner(&self) -> bool {
         self.policy.as_ref().is_some_and(|policy| policy.may_deny(self.owner))
     }
 
     /// Returns whether the policy may allow one of these actions for some key. `decide` is asked for each key later.
-    pub fn may_allow(&self, user: Option<UserId>, actions: &[Action]) -> bool {
-        let may_allow = |policy: &Policy| policy.may_allow(user, actions);
+    pub fn may_allow(&self, user: Option<UserId>, teams: &[UserId], actions: &[Action]) -> bool {
+        let may_allow = |policy: &Policy| policy.may_allow(user, teams, actions);
         user == Some(self.owner) || (!self.is_restricted() && self.policy.as_ref().is_some_and(may_allow))
     }
 

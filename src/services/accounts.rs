@@ -14,6 +14,7 @@ pub mod identity;
 mod password;
 mod sign_in;
 pub mod single_sign_on;
+pub mod teams;
 mod token;
 pub mod user_name;
 

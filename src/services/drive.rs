@@ -2,8 +2,8 @@
 //! Owns: finding (or creating) the user's tree, and the order of steps of every operation.
 //! Does not own: the effect of a change on the tree (cluster's `apply`), protocols (the drive API).
 //! Invariant: nobody reaches another user's tree, because the caller determines the tree, not the request. Members of a
-//! shared folder only have access through `read_within` and `change`, which check their membership and the folder.
-//! The records of WebDAV are the exception (`dav`).
+//! shared folder only have access through `read_within` and `change`, which check their membership, their team and
+//! the folder. The records of WebDAV are the exception (`dav`).
 
 pub mod across;
 pub mod activity;
@@ -50,7 +50,8 @@ use whole_folder::FolderPermits;
 use super::error::{Error, Result};
 use super::metadata_access::MetadataAccess;
 use crate::access::principal::Principal;
-use crate::drive::actor::Reach;
+use crate::accounts::teams::TeamService;
+use crate::drive::actor::{Member, Reach};
 use crate::drive::content_hash::LateHashes;
 use crate::drive::feed::ChangeNotifier;
 use crate::objects::found::ContentReader;
@@ -85,6 +86,7 @@ impl DriveService {
         let Some(member) = actor.member.clone() else {
             return self.read(actor, move |view, tree| query(view, &Reach::own(tree))).await;
         };
+        self.check_team(&member).await?;
         let found = self
             .read_existing(actor, move |view, tree| {
                 let reach = Reach::of_member(view, tree, &member)?;
@@ -92,6 +94,16 @@ impl DriveService {
             })
             .await?;
         found.flatten().ok_or(Error::Refused(Refusal::NotAMember))
+    }
+
+    /// The tree does not know who is in a team. A request may run for hours, so each of its reads and changes asks here.
+    async fn check_team(&self, member: &Member) -> Result<()> {
+        let Some(team) = member.team else { return Ok(()) };
+        let teams = TeamService::new(self.metadata.clone());
+        match Box::pin(teams.has_member(team, member.user)).await? {
+            true => Ok(()),
+            false => Err(Error::Refused(Refusal::NotAMember)),
+        }
     }
 
     /// Reads a consistent snapshot of the actor's own tree, which is created at its first use.
@@ -161,7 +173,12 @@ impl DriveService {
         let change = match (&actor.member, top) {
             (Some(_), Some(_)) => return Err(Error::Refused(Refusal::RoleForbids)),
             (Some(member), None) => {
-                OwnerChange::TreeShared { folder: member.folder, bucket, author, quota_bytes, change }
+                self.check_team(member).await?;
+                let folder = member.folder;
+                match member.team {
+                    Some(team) => OwnerChange::TreeThroughTeam { team, folder, bucket, author, quota_bytes, change },
+                    None => OwnerChange::TreeShared { folder, bucket, author, quota_bytes, change },
+                }
             }
             (None, Some(top)) => {
                 let below = Below { folder: top, seen: None, kept: None };

@@ -220,6 +220,8 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::NoSuchAccessKey
         | Refusal::NoSuchIamUser
         | Refusal::NoSuchIamPolicy
+        | Refusal::NoSuchTeam
+        | Refusal::NotInTeam
         | Refusal::NoSuchNamedKey
         | Refusal::NoSuchBucket
         | Refusal::NoSuchKey
@@ -245,6 +247,7 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::UserExists
         | Refusal::AccessKeyExists
         | Refusal::IamUserExists
+        | Refusal::TeamExists
         | Refusal::NamedKeyExists
         | Refusal::BucketNameTaken
         | Refusal::BucketOwnedByYou
@@ -296,6 +299,9 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::TokenReused
         | Refusal::TooManyBuckets { .. }
         | Refusal::IamUserInUse
+        | Refusal::TooManyTeams { .. }
+        | Refusal::TeamFull { .. }
+        | Refusal::InTooManyTeams { .. }
         | Refusal::StaleNamedKey
         | Refusal::NamedKeyEnabled
         | Refusal::TooManyKeyVersions { .. }

@@ -38,6 +38,7 @@ use accounts::AccountService;
 use accounts::handover::HandoverService;
 use accounts::identity::IdentityService;
 use accounts::single_sign_on::{SingleSignOn, SingleSignOnOptions};
+use accounts::teams::TeamService;
 use buckets::BucketService;
 use buckets::access_logs::AccessLogService;
 use buckets::lifecycle::LifecycleService;
@@ -85,6 +86,7 @@ pub struct Services {
     pub read_events: ReadEventService,
     pub listing: ListingService,
     pub identity: IdentityService,
+    pub teams: TeamService,
     pub handovers: HandoverService,
     pub accounts: AccountService,
     pub cluster: ClusterService,
@@ -154,6 +156,7 @@ impl Services {
             live_events,
             read_events,
             listing: ListingService::new(metadata.clone()),
+            teams: TeamService::new(metadata.clone()),
             accounts,
             identity,
             rate_limits: RateLimitService::new(metadata.clone()),

@@ -44,6 +44,8 @@ pub(super) struct MetadataAccess {
     client: MetadataClient,
     /// Where buckets were found, and for whom. A stale entry leads to no other bucket, because keys are never reused.
     keys: Arc<ShortCache<String, (UserId, OwnerKey)>>,
+    /// The teams of users. It is here so that every `TeamService` of a node has the same.
+    pub teams: Arc<ShortCache<UserId, Vec<UserId>>>,
 }
 
 /// A consistent snapshot of a bucket that the principal may use, with the result of a query.
@@ -55,7 +57,7 @@ pub(super) struct InBucket<T> {
 
 impl MetadataAccess {
     pub fn new(client: MetadataClient) -> Self {
-        Self { client, keys: Arc::default() }
+        Self { client, keys: Arc::default(), teams: Arc::default() }
     }
 
     /// Returns the format level that every node of the cluster can read.

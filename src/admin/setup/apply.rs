@@ -77,7 +77,11 @@ pub fn existing<T>(found: Result<T, Error>) -> Result<Option<T>, Error> {
 pub fn created(outcome: Result<(), Error>) -> Result<(), Error> {
     match outcome {
         Err(Error::Refused(
-            Refusal::UserExists | Refusal::IamUserExists | Refusal::AccessKeyExists | Refusal::BucketOwnedByYou,
+            Refusal::UserExists
+            | Refusal::TeamExists
+            | Refusal::IamUserExists
+            | Refusal::AccessKeyExists
+            | Refusal::BucketOwnedByYou,
         )) => Ok(()),
         outcome => outcome,
     }
@@ -89,6 +93,9 @@ impl Run<'_> {
         let document = self.document;
         for user in &document.users {
             Box::pin(self.user(user)).await.with_context(|| user.place.clone())?;
+        }
+        for team in &document.teams {
+            Box::pin(team.apply(self)).await.with_context(|| team.place.clone())?;
         }
         for user in &document.iam_users {
             Box::pin(self.iam_user(user)).await.with_context(|| user.place.clone())?;
@@ -115,9 +122,13 @@ impl Run<'_> {
         !self.is_dry
     }
 
+    pub fn declares_user(&self, name: &str) -> bool {
+        self.document.users.iter().any(|user| user_name::is_same(&user.name, name))
+    }
+
     /// Returns `None` in a dry run, if the document would create the user.
     pub async fn owner(&self, name: &str) -> Result<Option<Principal>> {
-        let is_declared = self.document.users.iter().any(|user| user_name::is_same(&user.name, name));
+        let is_declared = self.declares_user(name);
         match existing(self.api.services.identity.user_by_name(name).await)? {
             Some(user) => Ok(Some(Principal::new(user, String::new()))),
             None if self.is_dry && is_declared => Ok(None),

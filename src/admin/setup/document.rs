@@ -17,6 +17,7 @@ use onggi_services::{KeyPair, Secret};
 
 use crate::setup::bucket::Bucket;
 use crate::setup::fields::{self, Entry, Lookup, Value};
+use crate::setup::team::Team;
 
 /// The owner of whatever names none.
 pub const ROOT: &str = "root";
@@ -26,6 +27,7 @@ const DAY_S: u64 = 86_400;
 #[derive(Debug, Default)]
 pub struct Document {
     pub(super) users: Vec<User>,
+    pub(super) teams: Vec<Team>,
     pub(super) iam_users: Vec<IamUser>,
     pub(super) keys: Vec<Key>,
     pub(super) webhooks: Vec<Webhook>,
@@ -73,12 +75,15 @@ pub struct Webhook {
 impl Document {
     pub(super) fn parse(text: &str, lookup: &mut Lookup<'_>) -> Result<Self> {
         let root = fields::parse(text, lookup)?;
-        root.allow("users iam_users keys webhooks buckets")?;
+        root.allow("users teams iam_users keys webhooks buckets")?;
         let mut document = Self::default();
         for entry in named(&root, "users")? {
             let is_repeated = document.users.iter().any(|user| user_name::is_same(&user.name, &entry.name));
             ensure!(!is_repeated, "{}: the user is declared twice", entry.place());
             document.users.push(user(entry)?);
+        }
+        for entry in named(&root, "teams")? {
+            document.teams.push(Team::parse(entry)?);
         }
         for entry in named(&root, "iam_users")? {
             document.iam_users.push(iam_user(entry)?);

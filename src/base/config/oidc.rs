@@ -31,6 +31,8 @@ section! {
         allowed_groups: Vec<String> = Vec::new();
         /// Members of these groups are admins. If empty, the provider does not decide that.
         admin_groups: Vec<String> = Vec::new();
+        /// These groups become [teams](files/teams.md); `*` stands for any text.
+        team_groups: Vec<String> = Vec::new();
         /// Quota of new users.
         quota: Option<ByteSize> = None;
         /// Give a person the existing user of the same name, except `root`. Safe only if people cannot choose their

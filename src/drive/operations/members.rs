@@ -1,8 +1,11 @@
 //! `/members/*` and `/shared/*`: folders and files that users share with each other, for their owners and for members
 //! (docs/files/sharing.md).
 
+use std::collections::BTreeSet;
+
 use axum::Json;
 use axum::extract::State;
+use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::tree::MemberRole;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_services::drive::name;
@@ -47,6 +50,31 @@ pub struct Remove {
     user: String,
 }
 
+#[derive(Deserialize, ToSchema)]
+pub struct SetTeam {
+    #[serde(flatten)]
+    folder: EntryReference,
+    /// The name of the team.
+    team: String,
+    #[serde(default)]
+    role: Role,
+}
+
+#[derive(Deserialize, ToSchema)]
+pub struct RemoveTeam {
+    #[serde(flatten)]
+    folder: EntryReference,
+    team: String,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct TeamShareJson {
+    team: String,
+    role: Role,
+    #[schema(format = DateTime)]
+    since: String,
+}
+
 #[derive(Serialize, ToSchema)]
 pub struct MemberJson {
     user: String,
@@ -58,6 +86,7 @@ pub struct MemberJson {
 #[derive(Serialize, ToSchema)]
 pub struct Members {
     members: Vec<MemberJson>,
+    teams: Vec<TeamShareJson>,
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -96,6 +125,7 @@ pub struct SuggestUsers {
 #[derive(Serialize, ToSchema)]
 pub struct SuggestedUsers {
     users: Vec<String>,
+    teams: Vec<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -104,7 +134,11 @@ struct SharedFolderJson {
     root: String,
     name: String,
     owner: String,
+    /// The best role among the user's own and those of their teams.
     role: Role,
+    /// The team that has this role, unless the user has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    team: Option<String>,
     #[schema(format = DateTime)]
     since: String,
 }
@@ -129,12 +163,40 @@ pub async fn set(
     Ok(Json(member.into()))
 }
 
-/// Find users to share with
+/// Share a folder or a file with a team, or change its role
+#[utoipa::path(
+    post, path = "/members/set_team", tag = "members", operation_id = "set_team", request_body = SetTeam,
+    responses((status = 200, description = "The team as a member.", body = TeamShareJson)),
+)]
+pub async fn set_team(
+    State(api): State<DriveApi>,
+    OwnDrive(actor): OwnDrive,
+    Document(asked): Document<SetTeam>,
+) -> Result<Json<TeamShareJson>> {
+    let team = api.shares().set_team(&actor, asked.folder.at()?, &asked.team, asked.role.into()).await?;
+    Ok(Json(team.into()))
+}
+
+/// Stop sharing with a team
+#[utoipa::path(
+    post, path = "/members/remove_team", tag = "members", operation_id = "remove_team", request_body = RemoveTeam,
+    responses((status = 200, description = "The team was removed.", body = Done)),
+)]
+pub async fn remove_team(
+    State(api): State<DriveApi>,
+    OwnDrive(actor): OwnDrive,
+    Document(asked): Document<RemoveTeam>,
+) -> Result<Json<Done>> {
+    api.shares().remove_team(&actor, asked.folder.at()?, &asked.team).await?;
+    Ok(Json(Done {}))
+}
+
+/// Find users and teams to share with
 ///
-/// At most ten are named, and none if the setting `drive.suggest_users` is off.
+/// At most ten of each are named, and none if the setting `drive.suggest_users` is off.
 #[utoipa::path(
     post, path = "/members/suggest", tag = "members", operation_id = "suggest_users", request_body = SuggestUsers,
-    responses((status = 200, description = "Names of other users.", body = SuggestedUsers)),
+    responses((status = 200, description = "Names of other users, and of teams.", body = SuggestedUsers)),
 )]
 pub async fn suggest(
     State(api): State<DriveApi>,
@@ -145,7 +207,8 @@ pub async fn suggest(
         return Err(DriveError::invalid("`query` must have the beginning of a name"));
     }
     let users = if api.suggests_users() { api.shares().suggest(&actor, &asked.query).await? } else { Vec::new() };
-    Ok(Json(SuggestedUsers { users }))
+    let teams = if api.suggests_users() { api.shares().suggest_teams(&asked.query).await? } else { Vec::new() };
+    Ok(Json(SuggestedUsers { users, teams }))
 }
 
 /// List the members of a folder or a file
@@ -159,7 +222,9 @@ pub async fn list(
     Document(asked): Document<EntryReference>,
 ) -> Result<Json<Members>> {
     let members = api.shares().members(&actor, asked.at()?).await?;
-    Ok(Json(Members { members: members.into_iter().map(MemberJson::from).collect() }))
+    let (teams, users): (Vec<_>, Vec<_>) = members.into_iter().partition(|member| member.is_team);
+    let teams = teams.into_iter().map(TeamShareJson::from).collect();
+    Ok(Json(Members { members: users.into_iter().map(MemberJson::from).collect(), teams }))
 }
 
 /// Count the members of several folders and files
@@ -204,10 +269,14 @@ pub async fn remove(
 )]
 pub async fn shared_with_me(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive) -> Result<Json<SharedFolders>> {
     let mut listed = SharedFolders { folders: Vec::new(), files: Vec::new() };
-    for shared in api.shares().shared_with(&actor, None).await? {
+    let all = api.shares().shared_with(&actor, None).await?;
+    let teams: BTreeSet<UserId> = all.iter().filter_map(team_of).collect();
+    let names = api.shares().team_names(teams).await?;
+    for shared in all {
+        let team = team_of(&shared).and_then(|team| names.get(&team).cloned());
         match (!shared.top.record.is_folder()).then(|| EntryJson::new(&shared.actor, &shared.top)) {
-            Some(entry) => listed.files.push(SharedFileJson { shared: shared.into(), entry }),
-            None => listed.folders.push(shared.into()),
+            Some(entry) => listed.files.push(SharedFileJson { shared: SharedFolderJson::new(shared, team), entry }),
+            None => listed.folders.push(SharedFolderJson::new(shared, team)),
         }
     }
     Ok(Json(listed))
@@ -233,10 +302,20 @@ impl From<FolderMember> for MemberJson {
     }
 }
 
-impl From<SharedWithMe> for SharedFolderJson {
-    fn from(SharedWithMe { root, name, owner, member, .. }: SharedWithMe) -> Self {
+impl From<FolderMember> for TeamShareJson {
+    fn from(FolderMember { user: team, member, .. }: FolderMember) -> Self {
+        Self { team, role: member.role.into(), since: text_form::time(member.since_ms) }
+    }
+}
+
+fn team_of(shared: &SharedWithMe) -> Option<UserId> {
+    shared.actor.member.as_ref()?.team
+}
+
+impl SharedFolderJson {
+    fn new(SharedWithMe { root, name, owner, member, .. }: SharedWithMe, team: Option<String>) -> Self {
         let since = text_form::time(member.since_ms);
-        Self { root: text_form::shared_root(root), name, owner, role: member.role.into(), since }
+        Self { root: text_form::shared_root(root), name, owner, role: member.role.into(), team, since }
     }
 }
 

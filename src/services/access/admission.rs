@@ -23,6 +23,7 @@ use crate::access::policy::{Access, Action, AskTarget, Budget, Facts, Policy, Po
 use crate::access::principal::Principal;
 use crate::access::standing;
 use crate::access::{BucketAccess, ObjectGrant, Verdict};
+use crate::accounts::teams::TeamService;
 use crate::buckets::access_logs::LoggedBucket;
 use crate::error::{Error, Result};
 use crate::metadata_access::MetadataAccess;
@@ -74,6 +75,8 @@ pub struct RestrictedCaller {
     pub admitted: Vec<Access>,
     /// Those of the request and of its principal.
     facts: Facts,
+    /// Those of its principal, if the bucket's policy names a team.
+    teams: Vec<UserId>,
     budget: Budget,
     since: Instant,
 }
@@ -187,7 +190,10 @@ impl PolicyService {
             let access = self.access_of_owner(host, bucket).await?;
             let log = access.as_ref().and_then(|access| access.log.clone());
             let admission = match access.filter(|access| sender.is_limited() || access.restricts_owner()) {
-                Some(access) => sender.in_own_name_by(access, bucket.as_str()),
+                Some(access) => {
+                    let teams = self.teams_of(&sender, &access).await?;
+                    sender.in_own_name_by(access, teams, bucket.as_str())
+                }
                 None => sender.in_own_name(bucket.as_str()),
             };
             return Ok(Admission { log, ..admission? });
@@ -203,14 +209,25 @@ impl PolicyService {
         if sender.principal.is_none() && host.is_none() && !Box::pin(self.is_taken(bucket)).await? {
             return Err(Error::Refused(Refusal::NoSuchBucket));
         }
+        let teams = match &access {
+            Some(access) => self.teams_of(&sender, access).await?,
+            None => Vec::new(),
+        };
         match (host, access, sender) {
             (Some(host), Some(access), sender) => Ok(Admission {
                 principal: Principal::clone(&host),
                 log: access.log.clone(),
-                restricted: Some(RestrictedCaller::new(sender, Arc::new(access), bucket.as_str())),
+                restricted: Some(RestrictedCaller::new(sender, Arc::new(access), teams, bucket.as_str())),
             }),
             (_, _, sender) => sender.in_own_name(bucket.as_str()),
         }
+    }
+
+    /// Returns the teams of the sender, if they can matter in the bucket.
+    async fn teams_of(&self, sender: &RequestSender, access: &BucketAccess) -> Result<Vec<UserId>> {
+        let Some(principal) = sender.principal.as_ref().filter(|_| access.names_teams()) else { return Ok(Vec::new()) };
+        let teams = TeamService::new(self.metadata.clone());
+        Box::pin(teams.recently_of_user(principal.user)).await
     }
 
     /// Returns the settings of the bucket for a request of its owner.
@@ -302,15 +319,15 @@ impl RequestSender {
             Some(principal) if principal.limits.is_none() => Ok(Admission { principal, restricted: None, log: None }),
             Some(ref principal) => {
                 let access = BucketAccess::of_new_bucket(principal.user, Ownership::Unset);
-                self.in_own_name_by(Arc::new(access), bucket)
+                self.in_own_name_by(Arc::new(access), Vec::new(), bucket)
             }
         }
     }
 
     /// The sender owns the bucket, and `RestrictedCaller::verdict` decides what they may do there.
-    fn in_own_name_by(self, access: Arc<BucketAccess>, bucket: &str) -> Result<Admission> {
+    fn in_own_name_by(self, access: Arc<BucketAccess>, teams: Vec<UserId>, bucket: &str) -> Result<Admission> {
         let principal = self.principal.clone().ok_or(Error::AccessDenied)?;
-        let restricted = RestrictedCaller::new(self, access, bucket);
+        let restricted = RestrictedCaller::new(self, access, teams, bucket);
         Ok(Admission { principal: Principal { limits: None, ..principal }, restricted: Some(restricted), log: None })
     }
 
@@ -344,6 +361,7 @@ impl RequestSender {
             user: principal.map(|principal| principal.user),
             identity,
             origin: self.origin,
+            teams: &[],
             facts,
             owner: Some(owner),
             bucket,
@@ -354,9 +372,10 @@ impl RequestSender {
 }
 
 impl RestrictedCaller {
-    fn new(sender: RequestSender, access: Arc<BucketAccess>, bucket: &str) -> Self {
+    fn new(sender: RequestSender, access: Arc<BucketAccess>, teams: Vec<UserId>, bucket: &str) -> Self {
         Self {
             facts: sender.all_facts(),
+            teams,
             budget: Budget::default(),
             sender,
             access,
@@ -451,11 +470,12 @@ impl RestrictedCaller {
 
     /// Checks a request before its target is known. `verdict` decides later.
     pub fn may_be_allowed(&self, actions: &[Action]) -> bool {
-        self.access.may_allow(self.user(), actions)
+        self.access.may_allow(self.user(), &self.teams, actions)
     }
 
     fn requester(&self) -> Requester<'_> {
-        self.sender.requester(&self.facts, &self.budget, self.access.owner(), &self.bucket)
+        let asker = self.sender.requester(&self.facts, &self.budget, self.access.owner(), &self.bucket);
+        Requester { teams: &self.teams, ..asker }
     }
 
     /// Returns whether the policies have cost this request all that they may. Every further access is then refused.

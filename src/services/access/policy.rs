@@ -86,6 +86,8 @@ enum PolicyPrincipal {
         account: UserId,
         id: String,
     },
+    /// The accounts of its members. Its number is never reused.
+    Team(UserId),
     /// Writes access logs. They need no permission, because both buckets have the same owner.
     LogDelivery,
 }
@@ -118,6 +120,8 @@ pub struct Requester<'a> {
     pub user: Option<UserId>,
     /// The IAM user or role of that account.
     pub identity: Option<&'a IamIdentity>,
+    /// The teams of that account. They are only looked up if the bucket's policy names one.
+    pub teams: &'a [UserId],
     pub origin: RequestOrigin,
     /// Those of the sender and the connection.
     pub facts: &'a Facts,
@@ -204,6 +208,7 @@ impl Requester<'static> {
         Self {
             user,
             identity: None,
+            teams: &[],
             owner: None,
             origin: RequestOrigin { over_tls: true, tls_version: None, source: None },
             facts: &NO_FACTS,
@@ -275,16 +280,19 @@ impl Policy {
         self.statements.iter().filter(move |said| {
             // As on AWS, `NotPrincipal` spares an IAM user or role only if it names that, and not its account.
             let needs_name = self.knows_identities && said.whom.is_except && asker.identity.is_some();
-            let is_named =
-                |whom: &PolicyPrincipal| whom.is_itself(asker) || (!needs_name && whom.is_account(asker.user));
+            let is_named = |whom: &PolicyPrincipal| {
+                whom.is_itself(asker) || (!needs_name && whom.is_account(asker.user, asker.teams))
+            };
             said.effect == effect && said.whom.has(is_named) && said.is_about(asker, ask)
         })
     }
 
     /// Returns whether some request of this user can be allowed. `None` stands for anonymous requests.
-    pub fn may_allow(&self, user: Option<UserId>, actions: &[Action]) -> bool {
+    pub fn may_allow(&self, user: Option<UserId>, teams: &[UserId], actions: &[Action]) -> bool {
         let is_named = |said: &Statement| said.actions.iter().any(|action| actions.contains(action));
-        self.statements.iter().any(|said| said.effect == Effect::Allow && is_named(said) && said.may_hold_for(user))
+        self.statements
+            .iter()
+            .any(|said| said.effect == Effect::Allow && is_named(said) && said.may_hold_for(user, Some(teams)))
     }
 
     /// Returns whether the policy is public by the definition of Amazon S3: it admits everybody, or everybody with an
@@ -297,7 +305,7 @@ impl Policy {
 
     /// Returns whether a Deny may apply to some request of this user.
     pub fn may_deny(&self, user: UserId) -> bool {
-        self.statements.iter().any(|said| said.effect == Effect::Deny && said.may_hold_for(Some(user)))
+        self.statements.iter().any(|said| said.effect == Effect::Deny && said.may_hold_for(Some(user), None))
     }
 
     /// Returns whether an Allow names a reserved action for an identity of another account, which would not get it.
@@ -313,6 +321,10 @@ impl Policy {
         let of_conditions = self.statements.iter().flat_map(|said| &said.conditions).flat_map(Condition::keys);
         let of_patterns = self.statements.iter().flat_map(Statement::patterns).flat_map(Pattern::variables);
         of_conditions.chain(of_patterns).any(|key| key.is_of_existing_tags())
+    }
+
+    pub fn names_teams(&self) -> bool {
+        self.statements.iter().flat_map(|said| &said.whom.items).any(|whom| matches!(whom, PolicyPrincipal::Team(_)))
     }
 
     /// Returns the users that the policy names.
@@ -338,12 +350,16 @@ impl PolicyPrincipal {
             Self::Identity { account, id } => {
                 asker.user == Some(*account) && asker.identity.is_some_and(|identity| identity.id == *id)
             }
-            Self::User(_) | Self::LogDelivery => false,
+            Self::User(_) | Self::Team(_) | Self::LogDelivery => false,
         }
     }
 
-    fn is_account(&self, user: Option<UserId>) -> bool {
-        matches!(self, Self::User(named) if Some(named.user) == user)
+    fn is_account(&self, user: Option<UserId>, teams: &[UserId]) -> bool {
+        match self {
+            Self::User(named) => Some(named.user) == user,
+            Self::Team(team) => teams.contains(team),
+            Self::Everybody | Self::Identity { .. } | Self::LogDelivery => false,
+        }
     }
 }
 
@@ -371,11 +387,12 @@ impl Statement {
         of_keys.chain(self.conditions.iter().flat_map(Condition::patterns))
     }
 
-    /// Returns whether the statement can apply to some request of this user.
-    fn may_hold_for(&self, user: Option<UserId>) -> bool {
+    /// Returns whether the statement can apply to some request of this user. `teams` is `None` if they are unknown.
+    fn may_hold_for(&self, user: Option<UserId>, teams: Option<&[UserId]>) -> bool {
         let may_be_named = |whom: &PolicyPrincipal| match whom {
             PolicyPrincipal::Identity { account, .. } => !self.whom.is_except && Some(*account) == user,
-            whom => *whom == PolicyPrincipal::Everybody || whom.is_account(user),
+            PolicyPrincipal::Team(_) if teams.is_none() => !self.whom.is_except,
+            whom => *whom == PolicyPrincipal::Everybody || whom.is_account(user, teams.unwrap_or_default()),
         };
         self.whom.has(may_be_named) && self.conditions.iter().all(|condition| condition.may_hold_for(user))
     }
@@ -421,5 +438,7 @@ impl Resource {
     }
 }
 
+#[cfg(test)]
+mod team_test;
 #[cfg(test)]
 mod tests;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer};
 
 use super::principal::{Principal, parse_account_id};
 use crate::access::admission::RequestSender;
-use crate::access::policy::pins::Pinned;
+use crate::access::policy::pins::{Pinned, TEAM_ARN};
 use crate::access::policy::spelling::hint;
 use crate::access::policy::{Access, Action, Budget, PolicyFault, Requester, TrustConditions};
 
@@ -261,7 +261,7 @@ fn parse_trusted(text: &str, pinned: &Pinned<'_>) -> Option<Trusted> {
     if text == "*" {
         return Some(Trusted::Everybody);
     }
-    if let Some(id) = pinned.id_of(text) {
+    if let Some(id) = pinned.id_of(text).filter(|_| !text.starts_with(TEAM_ARN)) {
         return Some(Trusted::Identity(id.to_owned()));
     }
     let Some(arn) = text.strip_prefix("arn:aws:iam::") else { return parse_account_id(text).map(Trusted::Account) };

@@ -34,6 +34,7 @@ use tokio_util::sync::CancellationToken;
 use crate::accounts::identity::IdentityService;
 use crate::accounts::single_sign_on::provider::{Client, Issued, Provider};
 use crate::accounts::single_sign_on::token::Token;
+use crate::accounts::teams::{TeamService, chosen_groups};
 use crate::metadata_access::MetadataAccess;
 use crate::{Error, KeyPair, Secret, fresh};
 
@@ -205,10 +206,12 @@ impl SingleSignOn {
             return Err(Refused::Invalid("it belongs to another sign-in"));
         }
         let config = &self.options.config;
-        if self.lacks_groups(&claims) || claims.get(&config.user_claim).is_null() {
+        if self.wants_groups(&claims) || claims.get(&config.user_claim).is_null() {
             claims = self.with_user_info(claims, &issued).await?;
         }
-        Ok((self.vouch(&claims, self.admit(&claims)?, issued.refresh, fresh::unix_ms()).await?, pending.next))
+        let user = self.vouch(&claims, self.admit(&claims)?, issued.refresh, fresh::unix_ms()).await?;
+        self.follow_groups(user.id, &claims).await?;
+        Ok((user, pending.next))
     }
 
     async fn id_claims(&self, issued: &Issued) -> Result<Option<Claims>, Refused> {
@@ -233,6 +236,22 @@ impl SingleSignOn {
         let config = &self.options.config;
         let matter = config.allowed_groups != ["*"] || !config.admin_groups.is_empty();
         matter && claims.get(&config.groups_claim).is_null()
+    }
+
+    /// Like `lacks_groups`, also if only teams need them.
+    fn wants_groups(&self, claims: &Claims) -> bool {
+        let config = &self.options.config;
+        self.lacks_groups(claims) || (!config.team_groups.is_empty() && claims.get(&config.groups_claim).is_null())
+    }
+
+    /// A missing claim means no groups, because providers leave out an empty one.
+    async fn follow_groups(&self, user: UserId, claims: &Claims) -> Result<(), Error> {
+        let config = &self.options.config;
+        if config.team_groups.is_empty() {
+            return Ok(());
+        }
+        let groups = chosen_groups(&config.team_groups, &claims.texts(&config.groups_claim));
+        TeamService::new(self.metadata.clone()).follow_groups(user, groups).await
     }
 
     /// Returns whether the groups admit the person, and as what.
@@ -362,7 +381,15 @@ impl SingleSignOn {
         let claims = bearer.of_person()?;
         // The groups may be only in the user info, for which there is no access token here.
         let admin = self.admit(claims)?.filter(|_| !self.lacks_groups(claims));
-        self.vouch(claims, admin, None, issued_ms).await
+        // A token from before the provider's last word must not bring anybody back into a team.
+        let tells_teams = !self.options.config.team_groups.is_empty()
+            && !self.wants_groups(claims)
+            && self.person_of(claims).await?.is_none_or(|person| issued_ms > person.heard_ms);
+        let user = self.vouch(claims, admin, None, issued_ms).await?;
+        if tells_teams {
+            self.follow_groups(user.id, claims).await?;
+        }
+        Ok(user)
     }
 
     /// Returns the bearer's user, if they have one. Fails if it is disabled.
@@ -491,21 +518,30 @@ impl SingleSignOn {
     }
 
     async fn word_in(&self, issued: &Issued, subject: &str, user: UserId) -> Result<Word, Refused> {
-        Ok(match self.id_claims(issued).await? {
+        let (word, claims) = match self.id_claims(issued).await? {
             Some(claims) if claims.subject() != subject => return Err(Refused::Invalid("it is of another person")),
-            Some(claims) if self.lacks_groups(&claims) => self.word_of(&self.with_user_info(claims, issued).await?),
-            Some(claims) => self.word_of(&claims),
+            Some(claims) => {
+                let claims =
+                    if self.wants_groups(&claims) { self.with_user_info(claims, issued).await? } else { claims };
+                (self.word_of(&claims), claims)
+            }
             None => {
                 let claims = self.main()?.user_info(issued.access.as_ref(), subject).await?;
                 let claims = claims.unwrap_or(Claims(serde_json::Value::Null));
                 let needs_groups = self.options.config.allowed_groups != ["*"] || self.identity.user(user).await?.admin;
                 match self.lacks_groups(&claims) {
                     // They may be only in the ID token.
-                    true if !needs_groups => Word::In { admin: None },
+                    true if !needs_groups => (Word::In { admin: None }, claims),
                     true => return Err(Refused::Invalid("the refresh brought neither an ID token nor groups")),
-                    false => self.word_of(&claims),
+                    false => (self.word_of(&claims), claims),
                 }
             }
-        })
+        };
+        if word != Word::Out
+            && let Err(error) = self.follow_groups(user, &claims).await
+        {
+            tracing::warn!(user = user.0, %error, "cannot change the teams of a person; the next check tries again");
+        }
+        Ok(word)
     }
 }

@@ -33,6 +33,15 @@ pub struct Member {
     pub user: UserId,
     pub name: String,
     pub folder: EntryId,
+    /// The team whose member record admits the user. `None`: their own does.
+    pub team: Option<UserId>,
+}
+
+impl Member {
+    /// Returns the number under which the tree has the member record.
+    pub fn holder(&self) -> UserId {
+        self.team.unwrap_or(self.user)
+    }
 }
 
 /// The reason for renaming an entry whose name is taken.
@@ -127,7 +136,7 @@ impl Reach {
 
     /// Returns `None` if the user is not a member, or the folder is in the trash.
     pub fn of_member(view: &dyn MetadataView, tree: TreeSpace, member: &Member) -> ClusterResult<Option<Self>> {
-        let shared = SharedFolder::open(view, tree, member.folder, member.user)?;
+        let shared = SharedFolder::open(view, tree, member.folder, member.holder())?;
         Ok(shared.map(|shared| Self { tree, shared: Some(shared) }))
     }
 

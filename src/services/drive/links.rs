@@ -1,5 +1,7 @@
 //! Records of a tree's share links. `shares` handles the access through them.
 
+use std::cmp::Reverse;
+
 use onggi_cluster::id::{EntryId, LinkId, UserId};
 use onggi_cluster::metadata::key::TreeSpace;
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
@@ -127,6 +129,8 @@ pub(crate) enum Membership {
     Stands {
         name: String,
         member: MemberRecord,
+        /// The team that has this record. `None`: the user has it.
+        team: Option<UserId>,
         /// The shared folder or file, with its path for members.
         top: Box<Entry>,
     },
@@ -176,20 +180,39 @@ impl DriveService {
 
     /// Returns the membership of the actor in the folder that they access.
     pub(crate) async fn membership(&self, actor: &Actor) -> Result<Membership> {
+        self.best_membership(actor, actor.member.iter().filter_map(|member| member.team).collect()).await
+    }
+
+    /// Returns the best role among the actor's own record and those of `teams`. Of equal ones, it is the first.
+    pub(crate) async fn best_membership(&self, actor: &Actor, teams: Vec<UserId>) -> Result<Membership> {
         let member = actor.member.clone().ok_or(Error::Refused(Refusal::NotAMember))?;
         let found = self
             .read_existing(actor, move |view, tree| {
-                if tree::query::member(view, tree, member.folder, member.user)?.is_none() {
-                    return Ok(Membership::Gone);
+                let mut roles: Vec<(UserId, MemberRole)> = Vec::new();
+                for holder in std::iter::once(&member.user).chain(&teams) {
+                    let record = tree::query::member(view, tree, member.folder, *holder)?;
+                    roles.extend(record.map(|record| (*holder, record.role)));
                 }
-                let Some(folder) = SharedFolder::open(view, tree, member.folder, member.user)? else {
+                let Some((holder, _)) = roles.into_iter().min_by_key(|(_, role)| Reverse(rank(*role))) else {
+                    return Ok(Membership::Gone);
+                };
+                let team = (holder != member.user).then_some(holder);
+                let Some(folder) = SharedFolder::open(view, tree, member.folder, holder)? else {
                     return Ok(Membership::Away);
                 };
                 let Some(top) = folder.find(view, &At::Entry(member.folder))? else { return Ok(Membership::Away) };
                 let top = Box::new(Entry { path: folder.shown(&top.path()), record: top.record });
-                Ok(Membership::Stands { name: folder.name().to_owned(), member: folder.member(), top })
+                Ok(Membership::Stands { name: folder.name().to_owned(), member: folder.member(), team, top })
             })
             .await?;
         Ok(found.unwrap_or(Membership::Gone))
+    }
+}
+
+/// A role with a higher rank may do all that one with a lower rank may.
+fn rank(role: MemberRole) -> u8 {
+    match role {
+        MemberRole::Viewer => 0,
+        MemberRole::Editor => 1,
     }
 }

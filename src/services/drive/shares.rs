@@ -8,6 +8,7 @@ mod link_access;
 mod link_token;
 mod links;
 mod members;
+mod teams;
 
 use std::net::IpAddr;
 use std::time::Duration;

@@ -75,7 +75,8 @@ fn capabilities() -> Value {
             "files_sharing": {
                 "api_enabled": true,
                 "resharing": false,
-                "group_sharing": false,
+                "group_sharing": true,
+                "group": { "enabled": true, "expire_date": { "enabled": false } },
                 "default_permissions": 1,
                 "public": {
                     "enabled": true,

@@ -26,7 +26,7 @@ use crate::compat::webdav::below::{self, LISTED_MAX, Top};
 use crate::compat::webdav::document::{DAV, Node};
 use crate::compat::webdav::locks::{self, Touch};
 use crate::compat::webdav::mounts::{Home, Index};
-use crate::compat::webdav::shares::{BY_LINK, WITH_USER};
+use crate::compat::webdav::shares::{BY_LINK, WITH_TEAM, WITH_USER};
 use crate::compat::webdav::{ATTEMPTS_MAX, Asked, XML, forbidden, overloaded, upload};
 use crate::error::{DriveError, Result};
 use crate::{file_metadata, request, text_form};
@@ -84,6 +84,7 @@ pub struct Answer {
     previews: Offer,
     with_links: HashSet<EntryId>,
     with_members: HashSet<EntryId>,
+    with_teams: HashSet<EntryId>,
 }
 
 fn head(entry: &Entry) -> Option<&RevisionRecord> {
@@ -383,7 +384,10 @@ impl Answer {
             false => Default::default(),
         };
         let previews = if is_named("has-preview") { asked.previews() } else { Offer::default() };
-        let with_members = members.into_iter().map(|(entry, _)| entry).collect();
+        let holders = members.iter().map(|(_, holder)| *holder).collect();
+        let (users, teams) = asked.mounts.api.shares().users_and_teams(holders).await?;
+        let with_members = members.iter().filter(|(_, id)| users.contains_key(id)).map(|(entry, _)| *entry).collect();
+        let with_teams = members.iter().filter(|(_, id)| teams.contains_key(id)).map(|(entry, _)| *entry).collect();
         let (base, user, user_name) = (base.to_owned(), user.principal.user, user.principal.name.clone());
         Ok(Self {
             base,
@@ -398,6 +402,7 @@ impl Answer {
             previews,
             with_links,
             with_members,
+            with_teams,
         })
     }
 
@@ -437,10 +442,12 @@ impl Answer {
         let bytes = head.map_or_else(|| entry.record.totals().bytes, |head| head.bytes);
         Some(match (space.as_str(), name.as_str(), head) {
             (DAV, "resourcetype", None) => "<d:collection/>".into(),
-            (OWNCLOUD, "share-types", _) => [(WITH_USER, &self.with_members), (BY_LINK, &self.with_links)]
-                .into_iter()
-                .filter(|(_, shared)| is_own && shared.contains(&entry.record.id))
-                .fold(String::new(), |xml, (kind, _)| format!("{xml}<oc:share-type>{kind}</oc:share-type>")),
+            (OWNCLOUD, "share-types", _) => {
+                [(WITH_USER, &self.with_members), (WITH_TEAM, &self.with_teams), (BY_LINK, &self.with_links)]
+                    .into_iter()
+                    .filter(|(_, shared)| is_own && shared.contains(&entry.record.id))
+                    .fold(String::new(), |xml, (kind, _)| format!("{xml}<oc:share-type>{kind}</oc:share-type>"))
+            }
             (OWNCLOUD, "size", None) if path == "/" => (bytes + self.shared_bytes).to_string(),
             (DAV, "resourcetype", Some(_)) => String::new(),
             (DAV, "displayname", _) => name_text(own_name),

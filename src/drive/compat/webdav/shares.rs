@@ -36,6 +36,8 @@ use crate::{file_metadata, request, text_form};
 pub const BY_LINK: u8 = 3;
 /// The type of share that is a member.
 pub const WITH_USER: u8 = 0;
+/// The type of share with a group, which is a team here.
+pub const WITH_TEAM: u8 = 1;
 const READ: u32 = 1;
 const UPDATE: u32 = 2;
 const CREATE: u32 = 4;
@@ -215,8 +217,8 @@ impl Call<'_> {
         }
         match self.field("shareType").and_then(|kind| kind.parse().ok()) {
             Some(BY_LINK) => {}
-            Some(WITH_USER) => return self.add_member(at).await,
-            _ => return Err(not_implemented("files can only be shared by a link, or with single users")),
+            Some(kind @ (WITH_USER | WITH_TEAM)) => return self.add_member(at, kind == WITH_TEAM).await,
+            _ => return Err(not_implemented("files can only be shared by a link, or with users and groups")),
         }
         let made =
             self.api.shares().create(&self.actor, at, self.role()?.unwrap_or(LinkRole::View), self.terms()?).await?;

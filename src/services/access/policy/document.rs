@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 
+use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::named_key;
 use onggi_storage_engine::format::Level;
 
@@ -11,7 +12,7 @@ use crate::access::policy::action::{self, Action, Scope};
 use crate::access::policy::condition::Condition;
 use crate::access::policy::json::Json;
 use crate::access::policy::pattern::Pattern;
-use crate::access::policy::pins::Pinned;
+use crate::access::policy::pins::{Pinned, TEAM_ARN};
 use crate::access::policy::spelling::hint;
 use crate::access::policy::{AnyOf, Budget, Effect, NamedUser, Policy, PolicyPrincipal, Resource, Statement};
 use crate::access::principal::parse_account_id;
@@ -174,10 +175,14 @@ fn parse_principal(principal: Json, effect: Effect, pinned: &Pinned<'_>) -> Resu
 }
 
 /// Parses `*`, an account number, `arn:aws:iam::NUMBER:root`, `arn:aws:iam::NUMBER:user/NAME` with the name of the
-/// account's owner, or the ARN of an IAM user or role that is pinned.
+/// account's owner, the ARN of an IAM user or role that is pinned, or that of a team.
 fn parse_whom(text: &str, pinned: &Pinned<'_>) -> Option<PolicyPrincipal> {
     if text == "*" {
         return Some(PolicyPrincipal::Everybody);
+    }
+    if text.starts_with(TEAM_ARN) {
+        // Only a document that is checked before it is set has no pins. No team has the number 0.
+        return Some(PolicyPrincipal::Team(UserId(pinned.id_of(text).unwrap_or("0").parse().ok()?)));
     }
     let Some(arn) = text.strip_prefix(ACCOUNT_ARN) else {
         return Some(PolicyPrincipal::User(NamedUser { user: parse_account_id(text)?, name: None }));

@@ -1,16 +1,21 @@
-//! Pins: the ids that the IAM users and roles in a bucket policy or a trust policy had when it was set. A later identity
+//! Pins: the ids that the IAM users, roles and teams in a bucket policy or a trust policy had when it was set. A later one
 //! of the same name has another id, and so inherits nothing.
 //! Owns: the stored form, which is the document, a NUL, and a line `ARN ID` for each pin. No JSON text has a NUL.
 
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::iam::{self, IamUserRecord, ROLE, Term};
-use onggi_cluster::metadata::account::query;
+use onggi_cluster::metadata::account::{query, team};
+use onggi_cluster::metadata::names::check_team_name;
 use onggi_cluster::metadata::view::MetadataView;
 use serde_json::Value;
 
 use crate::access::policy::PolicyFault;
 use crate::access::policy::translation::values;
 use crate::access::principal::{identity_arn, parse_account_id};
+use crate::accounts::teams;
+
+/// The name of a team follows, which may have spaces. Teams belong to no account.
+pub const TEAM_ARN: &str = "arn:aws:iam:::team/";
 
 pub struct Pinned<'a> {
     pub document: &'a str,
@@ -29,7 +34,7 @@ impl<'a> Pinned<'a> {
     }
 
     fn pins(&self) -> impl Iterator<Item = (&'a str, &'a str)> {
-        self.pins.lines().filter_map(|line| line.split_once(' '))
+        self.pins.lines().filter_map(|line| line.rsplit_once(' '))
     }
 
     pub fn has_pins(&self) -> bool {
@@ -51,6 +56,10 @@ impl<'a> Pinned<'a> {
     pub fn shown(&self, view: &dyn MetadataView) -> onggi_cluster::Result<String> {
         let mut changed = Vec::new();
         for (arn, id) in self.pins() {
+            if arn.starts_with(TEAM_ARN) && team::team(view, UserId(id.parse().unwrap_or(0)))?.is_none() {
+                // No team can have this name.
+                changed.push((arn, format!("{TEAM_ARN}#{id}")));
+            }
             let Some((account, name)) = stored_name(arn) else { continue };
             let is_it = |identity: &IamUserRecord| identity.id == id;
             let identity = match iam::iam_user(view, account, &name)?.filter(is_it) {
@@ -74,13 +83,20 @@ impl<'a> Pinned<'a> {
     }
 }
 
-/// Returns the stored form of a new document. It is refused if it names an IAM user or role that does not exist.
+/// Returns the stored form of a new document. It is refused if it names an IAM user, role or team that does not exist.
 pub fn pin(view: &dyn MetadataView, document: &str) -> onggi_cluster::Result<Result<String, PolicyFault>> {
     if document.contains('\0') {
         return Ok(Err(PolicyFault::malformed("Policies must be valid JSON: this one has NUL bytes, as UTF-16 has")));
     }
     let mut pins = String::new();
     for arn in principals_of(document) {
+        if let Some(name) = arn.strip_prefix(TEAM_ARN) {
+            // Another spelling may have a line break.
+            match teams::find(view, name)?.filter(|_| check_team_name(name).is_ok()) {
+                Some(team) => pins += &format!("{arn} {}\n", team.id.0),
+                None => return Ok(Err(PolicyFault::malformed("Invalid principal in policy: there is no such team"))),
+            }
+        }
         let Some((account, name)) = stored_name(&arn) else { continue };
         if query::user(view, account)?.is_some_and(|owner| owner.name == name) {
             continue;

@@ -22,7 +22,7 @@ pub fn translate(sent: &SentPolicy, here: &dyn Fn(UserId) -> Result<UserId>) -> 
         return Err(not_taken("it has a variable with the number of a user"));
     }
     if Pinned::of_stored(&sent.document).has_pins() {
-        return Err(not_taken("it names IAM users or roles, which stay in their region"));
+        return Err(not_taken("it names IAM users, roles or teams, which stay in their region"));
     }
     let mut policy: Value = serde_json::from_str(&sent.document).map_err(not_taken)?;
     for statement in values(policy.get_mut("Statement")) {

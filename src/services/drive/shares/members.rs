@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use onggi_cluster::id::{EntryId, UserId};
-use onggi_cluster::metadata::account::{self, UserRecord};
+use onggi_cluster::metadata::account::{self, UserRecord, team};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::tree::command::At;
-use onggi_cluster::metadata::tree::query::shared_folder::{self, Shared};
 use onggi_cluster::metadata::tree::{MemberRecord, MemberRole};
 use onggi_storage_engine::format::Level;
 
 use super::ShareService;
+use super::teams::Note;
 use crate::drive::actor::{Actor, Member};
 use crate::drive::entries::Entry;
 use crate::drive::links::Membership;
@@ -39,7 +39,9 @@ pub struct SharedRoot {
 
 pub struct FolderMember {
     pub id: UserId,
+    /// The name of the user, or of the team.
     pub user: String,
+    pub is_team: bool,
     pub member: MemberRecord,
 }
 
@@ -74,18 +76,21 @@ impl ShareService {
         let members = self.drive.members(actor, folder).await?;
         let stored = members.into_iter().find(|(user, _)| *user == member.id);
         let (_, record) = stored.ok_or(Error::Refused(Refusal::NotAMember))?;
-        Ok(FolderMember { id: member.id, user: member.name, member: record })
+        Ok(FolderMember { id: member.id, user: member.name, is_team: false, member: record })
     }
 
-    /// Returns the members, except those whose account was deleted.
+    /// Returns the users and teams that are members, except deleted ones.
     pub async fn members(&self, actor: &Actor, at: At) -> Result<Vec<FolderMember>> {
         let folder = self.entry_id(actor, at).await?;
         let members = self.drive.members(actor, folder).await?;
         let named = self.metadata.read_system(move |view| {
             let mut named = Vec::with_capacity(members.len());
-            for (user, member) in &members {
-                let user = account::query::user(view, *user)?;
-                named.extend(user.map(|user| FolderMember { id: user.id, user: user.name, member: *member }));
+            for &(id, member) in &members {
+                let found = match account::query::user(view, id)? {
+                    Some(user) => Some((user.name, false)),
+                    None => team::team(view, id)?.map(|team| (team.name, true)),
+                };
+                named.extend(found.map(|(user, is_team)| FolderMember { id, user, is_team, member }));
             }
             Ok(named)
         });
@@ -95,7 +100,8 @@ impl ShareService {
     /// Returns for each entry how many members [`Self::members`] would list. A missing entry has none.
     pub async fn count_members(&self, actor: &Actor, entries: Vec<At>) -> Result<Vec<usize>> {
         let each = self.drive.members_of_each(actor, entries).await?;
-        let existing = self.names(each.iter().flatten().copied().collect()).await?;
+        let (mut existing, teams) = self.users_and_teams(each.iter().flatten().copied().collect()).await?;
+        existing.extend(teams);
         Ok(each.iter().map(|users| users.iter().filter(|user| existing.contains_key(*user)).count()).collect())
     }
 
@@ -106,11 +112,13 @@ impl ShareService {
         Ok(())
     }
 
-    /// Returns `who` as an actor in the folder, if they are a member.
+    /// Returns `who` as an actor in the folder, if they or one of their teams are a member.
     pub async fn enter(&self, who: &Principal, device: &str, root: SharedRoot) -> Result<Actor> {
         let actor = self.actor_without_check(who, device, root).await?.ok_or(Error::Refused(Refusal::NotAMember))?;
-        match self.drive.membership(&actor).await? {
-            Membership::Stands { .. } => Ok(actor),
+        // An owner does not become a guest by being in the team.
+        let teams = if who.user == root.owner { Vec::new() } else { self.teams().of_user(who.user).await? };
+        match self.drive.best_membership(&actor, teams).await? {
+            Membership::Stands { team, .. } => Ok(through(actor, team)),
             Membership::Away | Membership::Gone => Err(Error::Refused(Refusal::NotAMember).into()),
         }
     }
@@ -118,14 +126,19 @@ impl ShareService {
     pub async fn leave(&self, who: &Actor, root: SharedRoot) -> Result<()> {
         let actor = self.actor_without_check(&who.principal, &who.device, root).await?;
         let actor = actor.ok_or(Error::Refused(Refusal::NotAMember))?;
-        self.drive.remove_member(&actor, root.folder, who.principal.user).await?;
+        match self.drive.remove_member(&actor, root.folder, who.principal.user).await {
+            Err(Error::Refused(Refusal::NotAMember)) if self.enter(&who.principal, &who.device, root).await.is_ok() => {
+                return Err(ShareError::Denied("this is shared with a team of yours: only its owner can end that"));
+            }
+            left => left?,
+        }
         audit(who, "leave a shared folder", &actor.principal.name, root.folder);
         Ok(())
     }
 
     /// Returns the users who may share something with the actor, in the order of their ids. It does not read their trees.
     pub async fn sharers(&self, actor: &Actor) -> Result<Vec<Principal>> {
-        let users: BTreeSet<UserId> = self.rows(actor).await?.into_iter().map(|row| row.by).collect();
+        let users: BTreeSet<UserId> = self.notes(actor.principal.user).await?.into_keys().map(|(by, _)| by).collect();
         let mut found = Vec::new();
         for users in Vec::from_iter(users).chunks(LOOKUPS_MAX) {
             let principals = try_join_all(users.iter().map(|user| self.accounts.principal(*user))).await?;
@@ -134,47 +147,51 @@ impl ShareService {
         Ok(found)
     }
 
-    async fn rows(&self, actor: &Actor) -> Result<Vec<Shared>> {
-        let me = actor.principal.owner_key();
-        Ok(self.metadata.read_owner(me, move |view| shared_folder::shared(view, me)).await?)
-    }
-
-    /// Returns the folders and files that the actor is a member of: those of one owner, or of all.
+    /// Returns the folders and files that the actor or their teams are members of: those of one owner, or of all. Each is
+    /// there once, with the best role.
     pub async fn shared_with(&self, actor: &Actor, by: Option<UserId>) -> Result<Vec<SharedWithMe>> {
-        let mut rows = self.rows(actor).await?;
-        rows.retain(|row| by.is_none_or(|by| by == row.by));
+        let mut rows = Vec::new();
+        for ((owner, folder), notes) in self.notes(actor.principal.user).await? {
+            if by.is_none_or(|by| by == owner) {
+                rows.push((SharedRoot { owner, folder }, notes));
+            }
+        }
         let mut found = Vec::new();
         for rows in rows.chunks(LOOKUPS_MAX) {
-            found.extend(try_join_all(rows.iter().map(|row| self.look(actor, *row))).await?.into_iter().flatten());
+            let looked = try_join_all(rows.iter().map(|row| self.look(actor, row.0, &row.1))).await?;
+            found.extend(looked.into_iter().flatten());
         }
         Ok(found)
     }
 
-    async fn look(&self, actor: &Actor, row: Shared) -> Result<Option<SharedWithMe>> {
-        let root = SharedRoot { owner: row.by, folder: row.folder };
-        let Some(as_member) = self.actor_without_check(&actor.principal, &actor.device, root).await? else {
-            return Ok(None);
-        };
-        match self.drive.membership(&as_member).await? {
-            Membership::Stands { name, member, top } => {
-                let owner = as_member.principal.name.clone();
-                Ok(Some(SharedWithMe { root, name, owner, member, actor: as_member, top: *top }))
-            }
-            Membership::Away => Ok(None),
-            Membership::Gone => {
-                if row.noted_ms + ROW_LIFE.as_millis() as u64 <= self.metadata.now_ms() {
-                    let forget = OwnerChange::ForgetShared { by: row.by, folder: row.folder, noted_ms: row.noted_ms };
-                    self.metadata.commit(actor.principal.owner_key(), forget).await?;
+    async fn look(&self, actor: &Actor, root: SharedRoot, notes: &[Note]) -> Result<Option<SharedWithMe>> {
+        let is_gone = match self.actor_without_check(&actor.principal, &actor.device, root).await? {
+            // A disabled owner may come back.
+            None => self.names(BTreeSet::from([root.owner])).await?.is_empty(),
+            Some(as_member) => {
+                let teams: Vec<UserId> = notes.iter().filter_map(|note| note.team).collect();
+                match self.drive.best_membership(&as_member, teams).await? {
+                    Membership::Stands { name, member, team, top } => {
+                        let (owner, actor) = (as_member.principal.name.clone(), through(as_member, team));
+                        return Ok(Some(SharedWithMe { root, name, owner, member, actor, top: *top }));
+                    }
+                    Membership::Away => false,
+                    Membership::Gone => true,
                 }
-                Ok(None)
+            }
+        };
+        for note in notes {
+            if is_gone && note.noted_ms + ROW_LIFE.as_millis() as u64 <= self.metadata.now_ms() {
+                self.forget(actor.principal.user, root, *note).await?;
             }
         }
+        Ok(None)
     }
 
     /// Does not check the membership. Returns `None` if the owner was deleted or disabled.
     async fn actor_without_check(&self, who: &Principal, device: &str, root: SharedRoot) -> Result<Option<Actor>> {
         let owner = self.accounts.principal(root.owner).await?;
-        let member = Member { user: who.user, name: who.name.clone(), folder: root.folder };
+        let member = Member { user: who.user, name: who.name.clone(), folder: root.folder, team: None };
         Ok(owner.map(|owner| Actor::of_member(owner, member, device)))
     }
 
@@ -210,6 +227,11 @@ impl ShareService {
     }
 }
 
-fn audit(actor: &Actor, action: &'static str, other: &str, folder: EntryId) {
+/// Lets a member act with the record of a team, or with their own.
+fn through(actor: Actor, team: Option<UserId>) -> Actor {
+    Actor { member: actor.member.map(|member| Member { team, ..member }), ..actor }
+}
+
+pub(super) fn audit(actor: &Actor, action: &'static str, other: &str, folder: EntryId) {
     tracing::info!(target: "onggi::audit", user = %actor.principal.name, action, other, folder = folder.0, "shared folder");
 }

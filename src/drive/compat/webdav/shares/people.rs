@@ -1,4 +1,4 @@
-//! Shares with users in Nextcloud's API, and finding these users.
+//! Shares with users and teams in Nextcloud's API, and finding them. Its groups are teams.
 //! Owns: the numbers of such shares, and which permissions mean which role.
 
 use std::collections::BTreeSet;
@@ -16,11 +16,11 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::compat::webdav::mounts::{Home, Mount, Spot};
-use crate::compat::webdav::shares::{CREATE, Call, DELETE, MISSING_SETTINGS, READ, UPDATE, WITH_USER};
+use crate::compat::webdav::shares::{CREATE, Call, DELETE, MISSING_SETTINGS, READ, UPDATE, WITH_TEAM, WITH_USER};
 use crate::compat::webdav::{not_allowed, not_implemented};
 use crate::error::{DriveError, Result};
 
-/// Clients expect a list of each kind, though only the first has entries here.
+/// Clients expect a list of each kind, though only the first two have entries here.
 const SHAREE_KINDS: [&str; 8] = ["users", "groups", "remotes", "remote_groups", "emails", "circles", "rooms", "lookup"];
 
 /// Apps keep it in 32 bits with a sign.
@@ -46,27 +46,35 @@ impl Call<'_> {
     pub(super) async fn on_member(&self, method: &Method, (entry, member): (Entry, FolderMember)) -> Result<Value> {
         match *method {
             Method::GET => Ok(json!([self.shown_member(&entry, &member)])),
-            Method::PUT => self.set_member(&entry, &member.user, member.member.role).await,
+            Method::PUT => self.set_member(&entry, &member.user, member.is_team, member.member.role).await,
             Method::DELETE => {
-                self.api.shares().remove_member(&self.actor, At::Entry(entry.record.id), &member.user).await?;
+                let (shares, at) = (self.api.shares(), At::Entry(entry.record.id));
+                match member.is_team {
+                    true => shares.remove_team(&self.actor, at, &member.user).await?,
+                    false => shares.remove_member(&self.actor, at, &member.user).await?,
+                }
                 Ok(json!([]))
             }
             _ => Err(not_allowed("one share takes GET, PUT and DELETE")),
         }
     }
 
-    pub(super) async fn add_member(&self, at: At) -> Result<Value> {
+    pub(super) async fn add_member(&self, at: At, is_team: bool) -> Result<Value> {
         let user = self.field("shareWith").ok_or_else(|| DriveError::invalid("`shareWith` is missing"))?;
-        self.set_member(&self.api.drive().entry(&self.actor, at).await?, user, MemberRole::Viewer).await
+        self.set_member(&self.api.drive().entry(&self.actor, at).await?, user, is_team, MemberRole::Viewer).await
     }
 
     /// `role` holds unless the request has permissions.
-    async fn set_member(&self, entry: &Entry, user: &str, role: MemberRole) -> Result<Value> {
+    async fn set_member(&self, entry: &Entry, user: &str, is_team: bool, role: MemberRole) -> Result<Value> {
         if let Some(name) = MISSING_SETTINGS.iter().chain(&["expireDate", "password"]).find(|name| self.is_set(name)) {
-            return Err(not_implemented(&format!("shares with users have no setting `{name}`")));
+            return Err(not_implemented(&format!("shares with users and groups have no setting `{name}`")));
         }
         let role = self.member_role(entry)?.unwrap_or(role);
-        let member = self.api.shares().set_member(&self.actor, At::Entry(entry.record.id), user, role).await?;
+        let (shares, at) = (self.api.shares(), At::Entry(entry.record.id));
+        let member = match is_team {
+            true => shares.set_team(&self.actor, at, user, role).await?,
+            false => shares.set_member(&self.actor, at, user, role).await?,
+        };
         Ok(self.shown_member(entry, &member))
     }
 
@@ -112,11 +120,16 @@ impl Call<'_> {
             _ => self.mounts().all().await?,
         };
         let user = &self.actor.principal;
+        let teams: BTreeSet<UserId> =
+            mounts.iter().filter_map(|mount| mount.shared.actor.member.as_ref()?.team).collect();
+        let teams = self.api.shares().team_names(teams).await?;
         let shown = |mount: Arc<Mount>| {
             let (shared, home) = (&mount.shared, Home::Shared(mount.clone()));
             let mut entry = Entry { path: mount.path.clone(), ..shared.top.clone() };
             entry.record.id = EntryId(home.file_id(&shared.top));
-            let member = FolderMember { id: user.user, user: user.name.clone(), member: shared.member };
+            let team = shared.actor.member.as_ref().and_then(|member| teams.get(&member.team?));
+            let name = team.unwrap_or(&user.name).clone();
+            let member = FolderMember { id: user.user, user: name, is_team: team.is_some(), member: shared.member };
             let mut share = self.shown_member(&entry, &member);
             for field in ["uid_owner", "displayname_owner", "uid_file_owner", "displayname_file_owner"] {
                 share[field] = shared.owner.clone().into();
@@ -127,15 +140,16 @@ impl Call<'_> {
         Ok(mounts.into_iter().map(shown).collect())
     }
 
-    fn shown_member(&self, entry: &Entry, FolderMember { id, user, member }: &FolderMember) -> Value {
+    fn shown_member(&self, entry: &Entry, FolderMember { id, user, is_team, member }: &FolderMember) -> Value {
         let permissions = match member.role {
             MemberRole::Viewer => READ,
             MemberRole::Editor if entry.record.is_folder() => READ | UPDATE | CREATE | DELETE,
             MemberRole::Editor => READ | UPDATE,
         };
+        let kind = if *is_team { WITH_TEAM } else { WITH_USER };
         let share = json!({
             "id": number_of(entry.record.id, *id).to_string(),
-            "share_type": WITH_USER,
+            "share_type": kind,
             "permissions": permissions,
             "stime": member.since_ms / 1000,
             "expiration": null,
@@ -146,19 +160,26 @@ impl Call<'_> {
         self.with_entry(share, entry)
     }
 
-    /// Clients share only with users whom this names. Without suggestions, it repeats what was typed.
+    /// Clients share only with those whom this names. Without suggestions, it repeats what was typed, as a user, and as a
+    /// group if a team has that name.
     pub(super) async fn sharees(&self) -> Result<Value> {
-        let typed = self.field("search").unwrap_or("").trim();
-        let names = match self.api.suggests_users() {
-            _ if typed.is_empty() || self.field("page").is_some_and(|page| page != "1") => Vec::new(),
-            true => self.api.shares().suggest(&self.actor, typed).await?,
-            false => vec![typed.to_owned()],
+        let (typed, shares) = (self.field("search").unwrap_or("").trim(), self.api.shares());
+        let (users, teams) = match self.api.suggests_users() {
+            _ if typed.is_empty() || self.field("page").is_some_and(|page| page != "1") => (Vec::new(), Vec::new()),
+            true => (shares.suggest(&self.actor, typed).await?, shares.suggest_teams(typed).await?),
+            false => {
+                let mut teams = shares.suggest_teams(typed).await?;
+                teams.retain(|name| name == typed);
+                (vec![typed.to_owned()], teams)
+            }
         };
         let lists = |is_exact: bool| {
             let mut lists: Value = SHAREE_KINDS.into_iter().map(|kind| (kind, json!([]))).collect();
-            let found = names.iter().filter(|name| (*name == typed) == is_exact);
-            let user = |name| json!({ "label": name, "value": { "shareType": WITH_USER, "shareWith": name } });
-            lists["users"] = found.map(user).collect();
+            for (list, kind, names) in [("users", WITH_USER, &users), ("groups", WITH_TEAM, &teams)] {
+                let found = names.iter().filter(|name| (*name == typed) == is_exact);
+                let sharee = |name| json!({ "label": name, "value": { "shareType": kind, "shareWith": name } });
+                lists[list] = found.map(sharee).collect();
+            }
             lists
         };
         let mut answer = lists(false);

@@ -1,0 +1,54 @@
+//! The teams of a setup document. Members whom it leaves out stay.
+
+use anyhow::{Result, anyhow, ensure};
+use onggi_cluster::metadata::names::check_team_name;
+
+use crate::setup::apply::{Run, created, existing};
+use crate::setup::fields::{Entry, Value};
+
+#[derive(Debug)]
+pub struct Team {
+    pub place: String,
+    name: String,
+    members: Vec<String>,
+}
+
+impl Team {
+    pub fn parse(entry: &Entry) -> Result<Self> {
+        entry.allow("members")?;
+        let (place, name) = (entry.place(), entry.name.clone());
+        check_team_name(&name).map_err(|problem| anyhow!("{place}: {problem}"))?;
+        Ok(Self { place, name, members: entry.read("members", Value::list)?.unwrap_or_default() })
+    }
+
+    pub async fn apply(&self, run: &mut Run<'_>) -> Result<()> {
+        let (api, name) = (run.api, &self.name);
+        let teams = &api.services.teams;
+        let mut users = Vec::new();
+        for member in &self.members {
+            let is_declared = run.declares_user(member);
+            let user = existing(api.services.identity.user_by_name(member).await)?;
+            ensure!(user.is_some() || is_declared, "a member is not a user: declare it in [users.{member}]");
+            users.push((member, user.map(|user| user.id)));
+        }
+        if existing(teams.by_name(name).await)?.is_none() {
+            if !run.must(format!("create team {name}")) {
+                return Ok(());
+            }
+            created(teams.create(name).await)?;
+        }
+        let team = teams.by_name(name).await?.id;
+        let standing = teams.members(team).await?;
+        for (member, user) in users {
+            let is_in = standing.iter().any(|one| Some(one.user.id) == user && !one.is_from_group);
+            // Only a dry run meets a user who does not exist yet.
+            if !is_in
+                && run.must(format!("add user {member} to team {name}"))
+                && let Some(user) = user
+            {
+                teams.add(team, user).await?;
+            }
+        }
+        Ok(())
+    }
+}

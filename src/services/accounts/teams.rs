@@ -1,0 +1,181 @@
+//! Team service: teams, their members, and which groups of a directory become teams (docs/files/teams.md).
+//! Owns: names as people type them, and how old the knowledge of a user's teams may be.
+//! Does not own: the limits (cluster's `apply`), what a team may access (`drive::shares`, `access`).
+//! Invariant: who leaves a team is out on every node within a second.
+
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use onggi_cluster::id::UserId;
+use onggi_cluster::metadata::account::team::{self, Plan, TeamChange, TeamName, TeamRecord};
+use onggi_cluster::metadata::account::{UserRecord, query};
+use onggi_cluster::metadata::names::check_team_name;
+use onggi_cluster::metadata::outcome::Refusal;
+use onggi_cluster::metadata::system_change::SystemChange;
+use onggi_cluster::metadata::view::MetadataView;
+use onggi_storage_engine::format::Level;
+
+use crate::accounts::user_name;
+use crate::error::{Error, Result};
+use crate::metadata_access::MetadataAccess;
+
+/// Groups of one person that are looked at. It bounds the size of a command.
+const GROUPS_MAX: usize = 1_000;
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct TeamService {
+    metadata: MetadataAccess,
+}
+
+pub struct TeamMember {
+    pub user: UserRecord,
+    pub is_from_group: bool,
+}
+
+impl TeamService {
+    pub(crate) fn new(metadata: MetadataAccess) -> Self {
+        Self { metadata }
+    }
+
+    /// The name must have passed `check_team_name`.
+    pub async fn create(&self, name: &str) -> Result<()> {
+        self.commit(TeamChange::CreateTeam { name: team_name(name.to_owned()) }).await
+    }
+
+    pub async fn delete(&self, team: UserId) -> Result<()> {
+        self.commit(TeamChange::DeleteTeam { team }).await
+    }
+
+    pub async fn add(&self, team: UserId, user: UserId) -> Result<()> {
+        self.commit(TeamChange::AddToTeam { team, user }).await
+    }
+
+    pub async fn remove(&self, team: UserId, user: UserId) -> Result<()> {
+        self.commit(TeamChange::RemoveFromTeam { team, user }).await
+    }
+
+    /// Returns all teams, in the order of their names.
+    pub async fn list(&self) -> Result<Vec<TeamRecord>> {
+        let mut teams = self.metadata.read_system(team::teams).await?;
+        teams.sort_unstable_by(|one, other| one.key.cmp(&other.key));
+        Ok(teams)
+    }
+
+    pub async fn by_name(&self, name: &str) -> Result<TeamRecord> {
+        let name = name.to_owned();
+        self.metadata.read_system(move |view| find(view, &name)).await?.ok_or(Error::Refused(Refusal::NoSuchTeam))
+    }
+
+    /// Returns the members, in the order of their names.
+    pub async fn members(&self, id: UserId) -> Result<Vec<TeamMember>> {
+        let found = self.metadata.read_system(move |view| {
+            let mut members: Vec<TeamMember> = Vec::new();
+            for user in team::members(view, id, usize::MAX)? {
+                let is_from_group = team::membership(view, id, user)?.is_some_and(|member| member.is_from_group);
+                members.extend(query::user(view, user)?.map(|user| TeamMember { user, is_from_group }));
+            }
+            members.sort_unstable_by(|one, other| one.user.name.cmp(&other.user.name));
+            Ok(members)
+        });
+        found.await
+    }
+
+    /// Makes the user's memberships that came from groups exactly those of these groups, and creates missing teams. A
+    /// group whose name no team can have, or another team has, is left out. Writes nothing if nothing has changed.
+    pub async fn follow_groups(&self, user: UserId, groups: Vec<String>) -> Result<()> {
+        let valid: BTreeSet<String> = groups.into_iter().filter(|group| check_team_name(group).is_ok()).collect();
+        let groups: Vec<TeamName> = valid.into_iter().take(GROUPS_MAX).map(team_name).collect();
+        let asked = groups.clone();
+        let plan = self.metadata.read_system(move |view| team::plan(view, user, &asked)).await?;
+        // During an upgrade, people still sign in. Nobody is in a team before it has ended.
+        if plan == Plan::default() || (plan.leave.is_empty() && self.metadata.require_level(Level(3)).await.is_err()) {
+            return Ok(());
+        }
+        self.commit(TeamChange::FollowGroups { user, groups }).await?;
+        let (joined, left) = (plan.join.len() + plan.create.len(), plan.leave.len());
+        tracing::info!(target: "onggi::audit", user = user.0, joined, left, "the user's teams follow their groups");
+        Ok(())
+    }
+
+    /// Returns the teams that the user is in now.
+    pub(crate) async fn of_user(&self, user: UserId) -> Result<Vec<UserId>> {
+        let now = Instant::now();
+        let memberships = self.metadata.read_system(move |view| team::teams_of(view, user)).await?;
+        let teams: Vec<UserId> = memberships.into_iter().map(|(team, _)| team).collect();
+        self.metadata.teams.put(now, user, teams.clone());
+        Ok(teams)
+    }
+
+    /// Like `of_user`, but as old as cached credentials may be.
+    pub(crate) async fn recently_of_user(&self, user: UserId) -> Result<Vec<UserId>> {
+        match self.metadata.teams.get(&user, Instant::now()) {
+            Some(teams) => Ok(teams),
+            None => self.of_user(user).await,
+        }
+    }
+
+    /// Only a yes comes from the cache, because the user may just have joined through another node.
+    pub(crate) async fn has_member(&self, team: UserId, user: UserId) -> Result<bool> {
+        let is_known = self.metadata.teams.get(&user, Instant::now()).is_some_and(|teams| teams.contains(&team));
+        Ok(is_known || self.of_user(user).await?.contains(&team))
+    }
+
+    /// Clears the cache, so that a change takes effect on this node at once.
+    async fn commit(&self, change: TeamChange) -> Result<()> {
+        self.metadata.require_level(Level(3)).await?;
+        let outcome = self.metadata.commit_system(SystemChange::ChangeTeam(change)).await;
+        self.metadata.teams.clear();
+        outcome.map(drop)
+    }
+}
+
+fn team_name(name: String) -> TeamName {
+    TeamName { key: user_name::key(&name), name }
+}
+
+/// Finds a team by any spelling of its name.
+pub(crate) fn find(view: &dyn MetadataView, typed: &str) -> onggi_cluster::Result<Option<TeamRecord>> {
+    team::team_by_key(view, &user_name::key(typed))
+}
+
+/// Returns the groups that one of the patterns matches, in which `*` stands for any text. Keycloak writes the path of a
+/// group, so a slash at the beginning is dropped.
+pub fn chosen_groups(patterns: &[String], groups: &[String]) -> Vec<String> {
+    let is_chosen = |group: &&str| patterns.iter().any(|pattern| fits(pattern.trim_start_matches('/'), group));
+    groups.iter().map(|group| group.trim_start_matches('/')).filter(is_chosen).map(str::to_owned).collect()
+}
+
+fn fits(pattern: &str, name: &str) -> bool {
+    let Some((first, others)) = pattern.split_once('*') else { return pattern == name };
+    let (middle, last) = others.rsplit_once('*').unwrap_or(("", others));
+    let Some(between) = name.strip_prefix(first).and_then(|rest| rest.strip_suffix(last)) else { return false };
+    middle.split('*').try_fold(between, |rest, part| rest.split_once(part).map(|(_, after)| after)).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn patterns_choose_groups() {
+        let groups = ["/eng/web", "eng", "team-a-x", "team-x", "aba"].map(String::from);
+        let chosen = |pattern: &str| chosen_groups(&[pattern.to_owned()], &groups).join(" ");
+        assert_eq!(
+            ["eng", "/eng/*", "team-*-x", "*a*-*"].map(chosen),
+            ["eng", "eng/web", "team-a-x", "team-a-x team-x"]
+        );
+        assert_eq!(["ab*ba", "ENG", "*"].map(chosen), ["", "", "eng/web eng team-a-x team-x aba"]);
+        assert!(chosen_groups(&[], &groups).is_empty());
+    }
+
+    #[test]
+    fn names_of_teams() {
+        for good in ["Domain Users", "eng/web", "R&D (Seoul)", "개발팀"] {
+            assert!(check_team_name(good).is_ok(), "{good}");
+        }
+        for bad in ["", "..", " a", "a\n", "#7", "<b>", "a*", &"x".repeat(101)] {
+            assert!(check_team_name(bad).is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! Shares with teams: a team is a member like a user, under its own number (docs/files/teams.md).
+//! Owns: the notes by which people find what is shared with them or their teams.
+//! Invariant: every team that is a member has a note, because it is written first.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use onggi_cluster::id::{EntryId, UserId};
+use onggi_cluster::metadata::account::team::{self, TeamChange};
+use onggi_cluster::metadata::outcome::Refusal;
+use onggi_cluster::metadata::owner_change::OwnerChange;
+use onggi_cluster::metadata::system_change::SystemChange;
+use onggi_cluster::metadata::tree::MemberRole;
+use onggi_cluster::metadata::tree::command::At;
+use onggi_cluster::metadata::tree::query::shared_folder::{self, Shared};
+
+use super::members::audit;
+use super::{FolderMember, Result, ShareError, ShareService, SharedRoot};
+use crate::Error;
+use crate::accounts::teams::TeamService;
+use crate::drive::actor::Actor;
+
+const SUGGESTIONS_MAX: usize = 10;
+
+type Names = BTreeMap<UserId, String>;
+
+/// Says that a folder may be shared with a user. It gives no access.
+#[derive(Clone, Copy)]
+pub(super) struct Note {
+    /// `None`: it is the user's own.
+    pub(super) team: Option<UserId>,
+    pub(super) noted_ms: u64,
+}
+
+impl ShareService {
+    /// Shares with a team, or changes its role.
+    pub async fn set_team(&self, actor: &Actor, at: At, name: &str, role: MemberRole) -> Result<FolderMember> {
+        let folder = self.drive.entry(actor, at).await?.record.id;
+        let team = self.teams().by_name(name).await?;
+        if folder == EntryId::ROOT {
+            return Err(ShareError::Invalid("share a folder, not the whole drive"));
+        }
+        let note = TeamChange::NoteShare { team: team.id, by: actor.principal.user, folder };
+        self.metadata.commit_system(SystemChange::ChangeTeam(note)).await?;
+        self.drive.set_member(actor, folder, team.id, role).await?;
+        audit(actor, "add a team", &team.name, folder);
+        let stored = self.drive.members(actor, folder).await?.into_iter().find(|(holder, _)| *holder == team.id);
+        let (id, member) = stored.ok_or(Error::Refused(Refusal::NotAMember))?;
+        Ok(FolderMember { id, user: team.name, is_team: true, member })
+    }
+
+    pub async fn remove_team(&self, actor: &Actor, at: At, name: &str) -> Result<()> {
+        let folder = self.drive.entry(actor, at).await?.record.id;
+        let team = self.teams().by_name(name).await?;
+        self.drive.remove_member(actor, folder, team.id).await?;
+        audit(actor, "remove a team", &team.name, folder);
+        Ok(())
+    }
+
+    /// Returns some teams whose names begin with the text, whatever its case.
+    pub async fn suggest_teams(&self, beginning: &str) -> Result<Vec<String>> {
+        let beginning = beginning.to_lowercase();
+        let names = self.teams().list().await?.into_iter().map(|team| team.name);
+        Ok(names.filter(|name| name.to_lowercase().starts_with(&beginning)).take(SUGGESTIONS_MAX).collect())
+    }
+
+    /// Returns the names for those of the numbers that belong to a team.
+    pub async fn team_names(&self, numbers: BTreeSet<UserId>) -> Result<Names> {
+        if numbers.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let names = self.metadata.read_system(move |view| {
+            let mut names = BTreeMap::new();
+            for number in &numbers {
+                names.extend(team::team(view, *number)?.map(|team| (team.id, team.name)));
+            }
+            Ok(names)
+        });
+        Ok(names.await?)
+    }
+
+    /// Returns the names of the users among the numbers, and those of the teams. Deleted ones are in neither.
+    pub async fn users_and_teams(&self, numbers: BTreeSet<UserId>) -> Result<(Names, Names)> {
+        if numbers.is_empty() {
+            return Ok((Names::new(), Names::new()));
+        }
+        futures::try_join!(self.names(numbers.clone()), self.team_names(numbers))
+    }
+
+    pub(super) fn teams(&self) -> TeamService {
+        TeamService::new(self.metadata.clone())
+    }
+
+    /// Returns the notes of the user and of their teams, by owner and folder. The user's own folders are left out.
+    pub(super) async fn notes(&self, user: UserId) -> Result<BTreeMap<(UserId, EntryId), Vec<Note>>> {
+        let me = user.owner_key();
+        let own = self.metadata.read_owner(me, move |view| shared_folder::shared(view, me));
+        let of_teams = self.metadata.read_system(move |view| {
+            let mut rows: Vec<(Option<UserId>, Shared)> = Vec::new();
+            for (id, _) in team::teams_of(view, user)? {
+                rows.extend(team::shares(view, id)?.into_iter().map(|row| (Some(id), row)));
+            }
+            Ok(rows)
+        });
+        let (own, of_teams) = futures::try_join!(own, of_teams)?;
+        let mut notes = BTreeMap::<(UserId, EntryId), Vec<Note>>::new();
+        for (team, row) in own.into_iter().map(|row| (None, row)).chain(of_teams) {
+            if row.by != user {
+                notes.entry((row.by, row.folder)).or_default().push(Note { team, noted_ms: row.noted_ms });
+            }
+        }
+        Ok(notes)
+    }
+
+    /// Deletes a note of the user, unless it was renewed.
+    pub(super) async fn forget(&self, user: UserId, root: SharedRoot, note: Note) -> Result<()> {
+        let (by, folder, noted_ms) = (root.owner, root.folder, note.noted_ms);
+        let forgotten = match note.team {
+            None => self.metadata.commit(user.owner_key(), OwnerChange::ForgetShared { by, folder, noted_ms }),
+            Some(team) => {
+                let forget = TeamChange::ForgetShare { team, by, folder, noted_ms };
+                self.metadata.commit_system(SystemChange::ChangeTeam(forget))
+            }
+        };
+        forgotten.await?;
+        Ok(())
+    }
+}
