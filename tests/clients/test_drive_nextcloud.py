@@ -253,7 +253,8 @@ def test_links(dav):
         return answer.json()["ocs"]["data"] if answer.ok else answer.status_code
 
     assert dav.status("POST", shares, {"path": "/f", "shareType": 3}) == 403, "a form of another site makes no link"
-    assert [call("POST", path="/f", shareType=1, shareWith="staff"), call("POST", path="/none", shareType=3)] == [501, 404]
+    assert [call("POST", path="/f", shareType=4, shareWith="a@example.com"), call("POST", path="/none", shareType=3)] == [501, 404]
+    assert call("POST", path="/f", shareType=1, shareWith="no team") == 404
     link = call("POST", path="/f/a.txt", shareType=3, expireDate="2099-01-02")
     assert (link["expiration"], link["permissions"], int(link["id"]) < 1 << 31) == ("2099-01-02 00:00:00", 1, True)
     assert visitor.get(f"{link['url']}/download").content == b"shared"

@@ -15,7 +15,7 @@ import requests
 from openapi_spec_validator import validate
 
 from contract import Contract
-from drive_user import PASSWORD, sign_up
+from drive_user import PASSWORD, administer, sign_up
 from payload import MIB, payload
 from test_single_sign_on import Company
 
@@ -360,10 +360,15 @@ def test_members(api, document, drive_server):
     assert api.ask("post", "/members/suggest", json={"query": "emi"}).json()["users"] == ["emil"]
     for path in ["/members", "/members/a.txt"]:
         api.ask("post", "/members/set", json={"path": path, "user": "emil"})
+    for command in (["create", "emil and friends"], ["add", "emil and friends", "emil"]):
+        administer(Path(os.environ["ONGGI_BIN"]), drive_server, "team", *command)
+    with_team = {"path": "/members/a.txt", "team": "emil and friends"}
+    api.ask("post", "/members/set_team", json=with_team | {"role": "editor"})
     assert api.ask("post", "/members/list", json={"path": "/members/a.txt"}).json()["members"]
     assert api.ask("post", "/members/count", json={"paths": ["/members"]}).json()["counts"] == [1]
     shared = other.ask("post", "/shared/list").json()
     assert [shared["folders"][0]["name"], shared["files"][0]["entry"]["name"]] == ["members", "a.txt"]
+    api.ask("post", "/members/remove_team", json=with_team)
     other.ask("post", "/shared/leave", json={"root": shared["files"][0]["root"]})
     api.ask("post", "/members/remove", json={"path": "/members", "user": "emil"})
     api.done |= other.done

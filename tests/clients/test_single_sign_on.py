@@ -73,14 +73,14 @@ class Provider:
 class Company:
     """A server, the provider of its people, and one of its programs."""
 
-    def __init__(self, folder: Path, stack: ExitStack, claims_in_token: bool):
+    def __init__(self, folder: Path, stack: ExitStack, claims_in_token: bool, **settings):
         self.provider, self.programs = Provider(folder), Provider(folder)
         # As Notepad saves it.
         (folder / "secret").write_bytes(f"\ufeff{SECRET}\r\n".encode())
         oidc = {
             "issuer": self.provider.issuer, "client_id": CLIENT, "client_secret_file": folder / "secret", "name": "Kiln <Inc>",
             "allowed_groups": "staff", "admin_groups": "ops", "parameters": "prompt=consent", "check_interval": "1s",
-            "account": "root", "role_issuers": self.programs.issuer, "audiences": CLIENT, "quota": "1GiB",
+            "account": "root", "role_issuers": self.programs.issuer, "audiences": CLIENT, "quota": "1GiB", **settings,
         }  # fmt: skip
         self.server = Server.start(BINARY, folder, tls=True, settings=[f"oidc.{name}={value}" for name, value in oidc.items()])
         stack.callback(self.server.stop)

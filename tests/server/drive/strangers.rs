@@ -71,6 +71,8 @@ impl Things {
         let presigned = json!({ "path": "/parts.txt", "size": 10 });
         let presigned = ana.call("/files/upload?uploadType=presigned", presigned).await.ok();
         ana.call("/members/set", json!({ "path": "/folder", "user": "root", "role": "editor" })).await.ok();
+        ana.node.admin_ok(&["team", "create", "staff"]);
+        ana.call("/members/set_team", json!({ "path": "/folder", "team": "staff", "role": "editor" })).await.ok();
         let folder = ana.call("/files/metadata", json!({ "path": "/folder" })).await.ok();
         let users = ana.node.admin_json(&["user", "list"]);
         let ana_herself = users["users"].as_array().unwrap().iter().find(|user| user["name"] == "ana").unwrap();
@@ -128,6 +130,7 @@ impl Things {
             (_, "cursor") => self.cursor.clone(),
             (_, "root") => json!(self.root),
             (_, "user") => json!("root"),
+            (_, "team") => json!("staff"),
             (_, "device") => json!("laptop"),
             (_, "label" | "query") => json!("secret"),
             (_, "starred") => json!(true),
