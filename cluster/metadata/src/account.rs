@@ -2,6 +2,7 @@
 //! Invariant: nothing stored here gives access by itself: only hashes are kept.
 
 pub(crate) mod apply;
+pub mod factor;
 pub mod iam;
 pub mod person;
 pub mod query;

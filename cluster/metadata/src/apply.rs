@@ -202,6 +202,7 @@ fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decisio
         }
         SystemChange::SwitchCode { volume, expected_step } => volume::recoding::switch(draft, *volume, *expected_step),
         SystemChange::SetPassword(change) => account::apply::set_password(draft, change),
+        SystemChange::ChangeFactors(change) => account::factor::change(draft, change),
         SystemChange::MarkReplicated { user, bucket } => {
             draft.put_mark(SystemSpace.replicated_bucket(*user, *bucket));
             Ok(Outcome::Done)

@@ -107,6 +107,9 @@ pub fn kept(key: &SystemKey) -> Kept {
         | SystemKey::UserTeam { .. }
         | SystemKey::TeamShare { .. }
         | SystemKey::Password(_)
+        // Even without the master key, or the password alone would open the account.
+        | SystemKey::Factors(_)
+        | SystemKey::FactorDemand
         | SystemKey::IamUser { .. }
         | SystemKey::MirroredUser { .. }
         | SystemKey::UserHome(_)

@@ -67,6 +67,7 @@ impl Change {
                 SystemChange::DeleteUser { .. }
                     | SystemChange::ForgetUser { .. }
                     | SystemChange::ChangeTeam(TeamChange::DeleteTeam { .. })
+                    | SystemChange::ChangeFactors(_)
                     | SystemChange::ChangeIamUser { .. }
                     | SystemChange::CreateLimitedKey { .. }
                     | SystemChange::CreateKeyAsAdmin { .. }

@@ -67,6 +67,9 @@ pub enum Outcome {
     /// A token was presented that had already been replaced or used, so the grant was deleted.
     #[tag(21)]
     GrantReused,
+    /// No refusal, because a wrong code is counted.
+    #[tag(160)]
+    WrongFactor,
     /// The version exists here, or was permanently deleted here.
     #[tag(30)]
     ReplicaStands,

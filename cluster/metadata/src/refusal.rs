@@ -184,6 +184,10 @@ refusals! {
     162 => StaleNamedKey ("the encryption key was changed in the meantime; try again"),
     163 => NamedKeyEnabled ("objects under a deleted key are lost: disable it first, and see that nothing needs it"),
     164 => TooManyKeyVersions { max: u64 } ("an encryption key cannot have more than {max} versions: create another one"),
+    204 => StaleFactors ("the password or the second factors were changed in the meantime"),
+    205 => TooManyCodes { wait_ms: u64 } ("too many codes were wrong; try again in {wait_ms} ms"),
+    206 => TooManyPasskeys { max: u64 } ("a user cannot have more than {max} passkeys"),
+    207 => LastFactor ("the user must keep a second factor"),
     /// Another node checks the person, or a sign-in was faster.
     170 => StalePerson ("the record of the person was changed in the meantime"),
     180 => Restoring ("a backup is being restored: repeat `onggi admin backup restore` with it until it is done"),

@@ -3,6 +3,7 @@
 use onggi_storage_engine::error::Result;
 use onggi_storage_engine::format::{Decoder, Encoder, Level, Record};
 
+use crate::account::factor::FactorChange;
 use crate::account::iam::{IamChange, KeyRights, LimitedKeyRecord};
 use crate::account::person::PersonChange;
 use crate::account::team::TeamChange;
@@ -97,6 +98,9 @@ pub enum SystemChange {
     FinishSplit { child: GroupId, voters: Vec<NodeId>, floor: u64 },
     #[tag(26)]
     SetPassword(SetPassword),
+    /// Needs format level 3.
+    #[tag(160)]
+    ChangeFactors(FactorChange),
     /// Marks a bucket that has replication rules, so that a node sends its versions. Repeating it does nothing.
     #[tag(30)]
     MarkReplicated { user: UserId, bucket: BucketId },

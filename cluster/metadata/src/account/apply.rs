@@ -86,6 +86,7 @@ pub(crate) fn delete_user(draft: &mut Draft<'_>, user: UserId) -> Decision<Outco
     person::delete(draft, user)?;
     team::leave_all(draft, user)?;
     draft.delete(SystemSpace.password(user));
+    draft.delete_if_present(SystemSpace.factors(user))?;
     draft.delete(SystemSpace.user_home(user));
     draft.delete(SystemSpace.user_rate(user));
     // Events that still wait are found by the user's keys.

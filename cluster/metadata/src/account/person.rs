@@ -151,7 +151,7 @@ fn follow(draft: &mut Draft<'_>, person: &mut PersonRecord, word: Word, said_ms:
 }
 
 /// They must not come back with the person.
-fn end_sign_ins(draft: &mut Draft<'_>, user: UserId) -> Decision<()> {
+pub(super) fn end_sign_ins(draft: &mut Draft<'_>, user: UserId) -> Decision<()> {
     if let Some(password) = draft.get::<PasswordRecord>(&SystemSpace.password(user))? {
         draft.put(SystemSpace.password(user), &PasswordRecord { sign_ins: password.sign_ins + 1, ..password });
     }

@@ -51,6 +51,9 @@ fn of_accounts(bed: &mut Bed) {
         account::query::access_key(view, "full1");
         account::query::bucket_names_of(view, UserId::ROOT, PAGE);
         account::query::password(view, ANN);
+        account::factor::factors(view, ANN);
+        account::factor::is_required_of_all(view);
+        account::factor::needs_second_factor(view, ANN);
         account::query::grant(view, owner(), GrantId(1));
         person::person_of(view, "ann");
         iam::limited_key(view, "u001");

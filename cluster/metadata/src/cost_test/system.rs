@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::account::SetPassword;
+use crate::account::factor::FactorChange;
 use crate::account::iam::{IamKind, IamPolicy, IamUpdate, KeyRights, LimitedKeyRecord};
 use crate::account::person::PersonChange;
 use crate::account::team::{self, TeamChange, TeamName};
@@ -157,6 +158,8 @@ fn accounts(bed: &mut Bed) {
     });
     bed.flat(SystemChange::ReplaceKey { key: access_key("two", ANN), rights: None, expires_ms: None });
     bed.flat(SystemChange::SetPassword(SetPassword { user: ANN, expected: None, ..any() }));
+    bed.flat(SystemChange::ChangeFactors(FactorChange::Require { user: ANN, is_required: true }));
+    bed.linear(SystemChange::ChangeFactors(FactorChange::RequireOfAll { is_required: true }));
     bed.flat(vouch("ben"));
     bed.flat(SystemChange::SetMasterKeys(MasterKeysRecord { step: 1, ..any() }));
     bed.flat(SystemChange::ChangeNamedKey { name: any(), change: any() });

@@ -180,6 +180,8 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         (SystemSpace.user_home(UserId(2)), Key::System(SystemKey::UserHome(UserId(2)))),
         (SystemSpace.split(GroupId(7)), Key::System(SystemKey::Split(GroupId(7)))),
         (SystemSpace.password(UserId(2)), Key::System(SystemKey::Password(UserId(2)))),
+        (SystemSpace.factors(UserId(2)), Key::System(SystemKey::Factors(UserId(2)))),
+        (SystemSpace.factor_demand(), Key::System(SystemKey::FactorDemand)),
         (SystemSpace.named_key("k"), Key::System(SystemKey::NamedKey { name: text("k") })),
         (SystemSpace.team(UserId(3)), Key::System(SystemKey::Team(UserId(3)))),
         (SystemSpace.team_name("t"), Key::System(SystemKey::TeamName { folded: text("t") })),

@@ -304,6 +304,10 @@ keys! {
         0x15 user_home = UserHome(UserId);
         /// `PasswordRecord`
         0x18 password = Password(UserId);
+        /// `FactorsRecord`
+        0x80 factors = Factors(UserId);
+        /// `FactorDemandRecord`
+        0x81 factor_demand = FactorDemand;
         /// `LevelsRecord`
         0x19 levels = Levels;
         /// `LifecycleMarkRecord`: some node has to check the bucket for expired versions.

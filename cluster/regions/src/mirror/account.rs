@@ -34,7 +34,10 @@ impl Account {
         if !region::query::follows(view, &user)? {
             return Ok(None);
         }
-        let password = account::query::password(view, user.id)?.map(|password| password.hash);
+        let mut password = account::query::password(view, user.id)?.map(|password| password.hash);
+        if account::factor::needs_second_factor(view, user.id)? {
+            password = password.as_ref().map(unmatchable);
+        }
         let keys = account::query::access_keys(view, user.id)?;
         Ok(Some(Self { user, password, keys }))
     }
@@ -89,6 +92,14 @@ impl Account {
         }
         encoder.into_vec()
     }
+}
+
+/// Returns a hash that no password has. The other region knows nothing of second factors, and without a hash it would
+/// keep the one that it has. The salt stays, so that a new password still ends sign-ins there.
+fn unmatchable(hash: &PasswordHash) -> PasswordHash {
+    let terms = hash.phc.rsplit_once('$').map_or("", |(terms, _)| terms);
+    // 32 bytes of zeros.
+    PasswordHash { phc: format!("{terms}${}", "A".repeat(43)) }
 }
 
 // Settings of a bucket that are replicated to another region.
