@@ -18,6 +18,7 @@ mod outbox;
 mod recover;
 mod region;
 mod scrub;
+mod second_factor;
 pub mod server;
 mod status;
 mod team;

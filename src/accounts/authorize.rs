@@ -11,8 +11,10 @@ use http::header::{CACHE_CONTROL, LOCATION};
 use http::{HeaderValue, StatusCode};
 use onggi_cluster::metadata::account::UserRecord;
 use onggi_services::Secret;
+use onggi_services::accounts::factors::SecondStep;
 use onggi_services::accounts::{AccountError, Challenge, CodeRequest, SignIn};
 use onggi_web::auth::{AuthError, PeerAddress};
+use onggi_web::headers::origin;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::redirect::RedirectUri;
@@ -58,8 +60,14 @@ struct SubmitForm {
     #[serde(flatten)]
     asked: AuthorizeForm,
     username: String,
-    password: String,
-    /// If set, the user signs in with the identity provider, and the two fields above may be empty.
+    password: Option<String>,
+    /// In place of `password`, from the page that asks for the second factor.
+    sealed_password: Option<String>,
+    /// As for signing in on the web page.
+    otp: Option<String>,
+    /// As for signing in on the web page.
+    passkey: Option<String>,
+    /// If set, the user signs in with the identity provider, and the fields above may be empty.
     provider: Option<String>,
 }
 
@@ -116,11 +124,10 @@ pub async fn submit(State(accounts): State<Accounts>, address: PeerAddress, requ
         let asked = form_urlencoded::Serializer::new(String::new()).extend_pairs(ask.parameters()).finish();
         return single_sign_on::begin_for_client(&accounts, &head, &asked).await;
     }
-    match sign_in(&accounts, &ask, &form, code_request, address).await {
-        Ok(code) => ask.granted(&code),
-        Err(error) => {
-            page::sign_in(&ask, page::Language::of(&head.headers), accounts.single_sign_on.name(), Some(&error))
-        }
+    let (language, origin) = (page::Language::of(&head.headers), origin(&head.uri, &head.headers));
+    match sign_in(&accounts, &ask, &form, code_request, address, origin, language).await {
+        Ok(response) => response,
+        Err(error) => page::sign_in(&ask, language, accounts.single_sign_on.name(), Some(&error)),
     }
 }
 
@@ -137,21 +144,42 @@ pub async fn grant_vouched(accounts: &Accounts, form: &Form, user: UserRecord, a
     }
 }
 
+/// Grants the request, or asks for the second factor.
 async fn sign_in(
     accounts: &Accounts,
     ask: &Ask,
     form: &Form,
     code_request: CodeRequest,
     address: PeerAddress,
-) -> Result<Secret, AuthError> {
+    origin: String,
+    language: page::Language,
+) -> Result<Response, AuthError> {
+    let (user, sealed) = (form.get("username")?.unwrap_or("").trim(), form.get("sealed_password")?);
+    let password = match sealed {
+        Some(sealed) => accounts.service.open_password(sealed)?,
+        None => Secret::new(form.get("password")?.unwrap_or("")),
+    };
+    let (otp, passkey) = (form.get("otp")?.map(Secret::new), form.get("passkey")?.map(str::to_owned));
     let sign_in = SignIn {
-        user: form.get("username")?.unwrap_or("").trim().to_owned(),
-        password: Secret::new(form.get("password")?.unwrap_or("")),
+        user: user.to_owned(),
+        password: password.clone(),
+        second: SecondStep { origin, otp, passkey },
         device: ask.client.clone(),
         client: ask.client.clone(),
         address: address.ip(),
     };
-    Ok(accounts.service.authorize_client(sign_in, code_request).await?)
+    match accounts.service.authorize_client(sign_in, code_request).await {
+        Ok(code) => Ok(ask.granted(&code)),
+        Err(error) if error.offer().is_some() => {
+            // Sealing it again would prolong its life.
+            let sealed = match sealed {
+                Some(sealed) => sealed.to_owned(),
+                None => accounts.service.seal_password(&password)?,
+            };
+            Ok(page::second_step::ask_for_factor(ask, language, user, &sealed, &AuthError(error)))
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 impl Ask {

@@ -9,10 +9,11 @@ use http::header::USER_AGENT;
 use onggi_services::Secret;
 use onggi_services::accounts::{AccountError, SignIn};
 use onggi_web::auth::{PeerAddress, Result, session_cookie};
+use onggi_web::headers::Origin;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{Accounts, AuthenticatedCaller, request_body};
+use crate::{Accounts, AuthenticatedCaller, request_body, second_factor};
 
 #[derive(Deserialize, ToSchema)]
 #[schema(as = OpenConsole)]
@@ -20,6 +21,10 @@ use crate::{Accounts, AuthenticatedCaller, request_body};
 struct Open {
     user: String,
     password: String,
+    /// A code of the authenticator app, or a recovery code.
+    otp: Option<String>,
+    /// The JSON text of the browser's answer to `passkey_options`.
+    passkey: Option<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -33,6 +38,10 @@ struct Session<'a> {
 }
 
 /// Sign in on the web page
+///
+/// If the user has a second factor, repeat the request with `otp` or `passkey`. The errors `second_factor_required` and
+/// `wrong_second_factor` have `authenticator`, which says whether the user has an app, and `passkey_options`, the JSON
+/// text of WebAuthn's request options or `null`. After `enrolment_required`, add a factor.
 #[utoipa::path(
     post, path = "/console/session", tag = "console", operation_id = "open_console", request_body = Open, security(()),
     responses((
@@ -40,12 +49,17 @@ struct Session<'a> {
         headers(("Set-Cookie" = String, description = "The session cookie, which scripts cannot read.")),
     )),
 )]
-pub async fn open(State(accounts): State<Accounts>, address: PeerAddress, request: Request) -> Result<Response> {
+pub async fn open(
+    State(accounts): State<Accounts>,
+    address: PeerAddress,
+    Origin(origin): Origin,
+    request: Request,
+) -> Result<Response> {
     request_body::refuse_other_sites(request.headers())?;
     let device = name(request.headers().get(USER_AGENT).and_then(|value| value.to_str().ok()));
-    let Open { user, password } = request_body::json(request).await?;
-    let password = Secret::new(password);
-    let sign_in = SignIn { user, password, device, client: String::new(), address: address.ip() };
+    let Open { user, password, otp, passkey } = request_body::json(request).await?;
+    let (password, second) = (Secret::new(password), second_factor::step(origin, otp, passkey));
+    let sign_in = SignIn { user, password, second, device, client: String::new(), address: address.ip() };
     let session = accounts.service.open_console(sign_in).await?;
     let body = crate::json(&Session { user: &session.user.name, admin: session.user.admin, csrf: &session.csrf });
     Ok(crate::with_cookie(body, &session.cookie))

@@ -8,6 +8,7 @@ mod console_session;
 mod login_flow;
 mod redirect;
 mod request_body;
+mod second_factor;
 mod sessions;
 mod single_sign_on;
 mod token;
@@ -34,8 +35,8 @@ use utoipa_axum::routes;
 
 use crate::login_flow::WaitingCodes;
 
-// Router of the accounts API. Every route requires an `AuthenticatedCaller`, except `/oauth2/*` and the sign-ins of the
-// web page and of apps.
+// Router of the accounts API. Every route requires an `AuthenticatedCaller`, except `/oauth2/*`, the sign-ins of the
+// web page and of apps, and changes of second factors.
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -77,6 +78,9 @@ pub fn operations() -> Vec<UtoipaMethodRouter<Accounts>> {
         routes!(sessions::list),
         routes!(sessions::end),
         routes!(request_body::change),
+        routes!(second_factor::list),
+        routes!(second_factor::begin),
+        routes!(second_factor::change),
     ]
 }
 

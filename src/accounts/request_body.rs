@@ -13,12 +13,13 @@ use onggi_base::admission::ticket;
 use onggi_services::Secret;
 use onggi_services::accounts::AccountError;
 use onggi_web::auth::{PeerAddress, Result};
+use onggi_web::headers::Origin;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 use utoipa::ToSchema;
 
-use crate::{Accounts, AuthenticatedCaller};
+use crate::{Accounts, AuthenticatedCaller, second_factor};
 
 const BYTES_MAX: usize = 16 << 10;
 
@@ -91,6 +92,10 @@ async fn read(body: Body) -> Result<Bytes> {
 struct Change {
     old: String,
     new: String,
+    /// As for signing in on the web page.
+    otp: Option<String>,
+    /// As for signing in on the web page.
+    passkey: Option<String>,
 }
 
 /// Change the password
@@ -105,10 +110,12 @@ pub async fn change(
     State(accounts): State<Accounts>,
     AuthenticatedCaller(caller): AuthenticatedCaller,
     address: PeerAddress,
+    Origin(origin): Origin,
     request: Request,
 ) -> Result<Response> {
-    let Change { old, new } = json(request).await?;
-    accounts.service.change_password(&caller, Secret::new(old), Secret::new(new), address.ip()).await?;
+    let Change { old, new, otp, passkey } = json(request).await?;
+    let second = second_factor::step(origin, otp, passkey);
+    accounts.service.change_password(&caller, Secret::new(old), second, Secret::new(new), address.ip()).await?;
     Ok(crate::done())
 }
 

@@ -6,6 +6,7 @@ use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use onggi_base::observability::access;
 use onggi_services::Secret;
+use onggi_services::accounts::factors::SecondStep;
 use onggi_services::accounts::{ACCESS_TOKEN_LIFE, AccountError, RedeemCode, SignIn, Tokens};
 use onggi_web::auth::account_id;
 use onggi_web::auth::{AuthError, PeerAddress};
@@ -25,6 +26,8 @@ struct TokenForm {
     username: Option<String>,
     /// For `password`.
     password: Option<String>,
+    /// For `password`, after the error `second_factor_required`: a code of the authenticator app, or a recovery code.
+    otp: Option<String>,
     /// For `password`: the name of the device, as history shows it. Default: the client's name.
     device: Option<String>,
     client_id: Option<String>,
@@ -75,6 +78,7 @@ pub async fn token(State(accounts): State<Accounts>, request: Request) -> Result
             let sign_in = SignIn {
                 user: form.require("username", "username is missing")?.to_owned(),
                 password: Secret::new(form.require("password", "password is missing")?),
+                second: SecondStep { otp: form.get("otp")?.map(Secret::new), ..SecondStep::default() },
                 device: form.get("device")?.unwrap_or(client).to_owned(),
                 client: client.to_owned(),
                 address,
@@ -138,6 +142,7 @@ impl OauthError {
         let Self::Account(error) = self else { return (StatusCode::BAD_REQUEST, "unsupported_grant_type") };
         match (&error.0, error.answer().0) {
             (AccountError::Invalid(_), _) => (StatusCode::BAD_REQUEST, "invalid_request"),
+            (AccountError::FactorNeeded(_), _) => (StatusCode::BAD_REQUEST, "second_factor_required"),
             (_, status @ (StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE)) => {
                 (status, "temporarily_unavailable")
             }

@@ -8,6 +8,7 @@ pub mod hosts;
 pub mod lost;
 mod rate_limit;
 mod region;
+pub mod second_factor;
 mod setup;
 mod team;
 

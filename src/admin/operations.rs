@@ -14,6 +14,7 @@ pub(crate) mod notification_targets;
 pub(crate) mod outboxes;
 pub(crate) mod rate_limits;
 pub(crate) mod regions;
+pub(crate) mod second_factor;
 pub(crate) mod storage;
 pub(crate) mod teams;
 pub(crate) mod users;

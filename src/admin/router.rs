@@ -32,7 +32,7 @@ use crate::operations::regions::{add_region, create_region_token, list_regions, 
 use crate::operations::storage::{confirm_clock, scrub_status, start_scrub, status};
 use crate::operations::teams;
 use crate::operations::users::{create_user, delete_user, hand_over, list_users, update_user};
-use crate::operations::{backup, encryption_keys, history, hosts, lost, rate_limits};
+use crate::operations::{backup, encryption_keys, history, hosts, lost, rate_limits, second_factor};
 use crate::setup::apply_setup;
 
 pub const PATH_PREFIX: &str = "/admin/v1";
@@ -86,6 +86,11 @@ impl AdminApi {
             .route(&path("/users"), get(list_users).post(create_user))
             .route(&path("/users/{name}"), delete(delete_user).patch(update_user))
             .route(&path("/users/{name}/handover"), post(hand_over))
+            .route(
+                &path("/users/{name}/second-factor"),
+                get(second_factor::show).patch(second_factor::require).delete(second_factor::reset),
+            )
+            .route(&path("/second-factor"), get(second_factor::list).patch(second_factor::require_of_all))
             .route(&path("/users/{name}/keys"), get(list_keys).post(create_key))
             .route(&path("/keys/{access_key}"), delete(delete_key).patch(update_key))
             .route(&path("/teams"), get(teams::list).post(teams::create))

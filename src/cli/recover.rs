@@ -132,7 +132,7 @@ fn recover_root(data_dir: &Path) -> Result<()> {
     }
     println!(
         "Start the node now. When a majority of its cluster is up, the root user gets this access key, and the secret key as the password \
-         for the web page. Other access keys of root stay valid; list them with `onggi admin key list root`. The credentials are stored \
+         for the web page, and loses its second factors. Other access keys of root stay valid; list them with `onggi admin key list root`. The credentials are stored \
          in {} now and in {} from then on (mode 0600).",
         path.display(),
         root_credentials::path(data_dir).display()

@@ -13,7 +13,7 @@ use onggi_client::{output, password};
 use onggi_cluster::id::UserId;
 use onggi_services::account_id;
 
-use crate::cli::limit;
+use crate::cli::{limit, second_factor};
 
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {
@@ -39,6 +39,11 @@ pub enum UserCommand {
         /// Read the password from standard input instead of asking for it
         #[arg(long)]
         password_stdin: bool,
+    },
+    /// Show, demand and reset second factors
+    SecondFactor {
+        #[command(subcommand)]
+        command: second_factor::FactorCommand,
     },
     /// List all users
     List,
@@ -97,6 +102,7 @@ pub async fn run(client: &AdminClient, command: UserCommand, json: bool) -> Resu
             let password = Some(password::new(password_stdin, &name)?);
             update(client, &name, &UpdateUser { password, ..UpdateUser::default() }, json).await
         }
+        UserCommand::SecondFactor { command } => second_factor::run(client, command, json).await,
         UserCommand::List => {
             let Users { users } = client.get("/users").await?;
             print_users(users, json)

@@ -22,6 +22,17 @@ pub fn known(from_stdin: bool, user: &str) -> Result<String> {
     }
 }
 
+/// Reads the code of a second factor. On standard input, it is the line after the password.
+pub fn code(from_stdin: bool) -> Result<String> {
+    let stdin = std::io::stdin();
+    if !from_stdin || stdin.is_terminal() {
+        return typed("Code from your authenticator app, or a recovery code: ");
+    }
+    let code = first_line(stdin.lock(), BYTES_MAX as u64).context("cannot read the code from standard input")?;
+    ensure!(!code.is_empty(), "the user has a second factor: put its code on the second line of standard input");
+    Ok(code)
+}
+
 /// Reads a new password. At a terminal it must be typed twice, because the input is hidden.
 pub fn new(from_stdin: bool, of: &str) -> Result<String> {
     if let Some(password) = piped(from_stdin)? {

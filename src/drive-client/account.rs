@@ -20,7 +20,8 @@ pub struct LoginArguments {
     /// Name of the user
     #[arg(long)]
     user: String,
-    /// Read the password from standard input instead of asking for it
+    /// Read the password from standard input instead of asking for it, and the code of a second factor from the next
+    /// line
     #[arg(long)]
     password_stdin: bool,
     /// PEM file with a certificate authority to trust, in addition to the system's [default: the one in the data
@@ -63,9 +64,14 @@ pub async fn login(home: &Path, arguments: LoginArguments, json: bool) -> Result
     let password = password::known(password_stdin, &user)?;
     let device = device.or_else(machine_name).unwrap_or_else(|| "onggi drive".to_owned());
     let fields = [("grant_type", "password"), ("username", &user), ("password", &password), ("device", &device)];
-    let response = client.token("/oauth2/token", &fields).await?;
-    let is_in = response.status().is_success();
-    let body = whole(response).await?;
+    let (mut is_in, mut body) = ask_for_tokens(&client, &fields).await?;
+    if !is_in && serde_json::from_slice::<Value>(&body).is_ok_and(|answer| answer["error"] == "second_factor_required")
+    {
+        let code = password::code(password_stdin)?;
+        let mut fields = fields.to_vec();
+        fields.push(("otp", code.as_str()));
+        (is_in, body) = ask_for_tokens(&client, &fields).await?;
+    }
     if !is_in {
         let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
         bail!("{}", answer["error_description"].as_str().unwrap_or("the server refused the sign-in"));
@@ -79,6 +85,13 @@ pub async fn login(home: &Path, arguments: LoginArguments, json: bool) -> Result
         DriveClient::new(home, SignIn { user: user.to_owned(), ..client.sign_in() })?.keep(tokens()?)?;
     }
     output::done(json, &format!("signed in as {user}"))
+}
+
+/// Returns whether the server has agreed, and its answer.
+async fn ask_for_tokens(client: &DriveClient, fields: &[(&str, &str)]) -> Result<(bool, Bytes)> {
+    let response = client.token("/oauth2/token", fields).await?;
+    let is_in = response.status().is_success();
+    Ok((is_in, whole(response).await?))
 }
 
 pub fn machine_name() -> Option<String> {

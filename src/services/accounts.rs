@@ -7,6 +7,7 @@
 
 mod access;
 mod exchange;
+pub mod factors;
 mod failures;
 mod grants;
 pub mod handover;
@@ -23,11 +24,13 @@ use std::time::{Duration, Instant};
 
 use onggi_cluster::id::{GrantId, UserId};
 use onggi_cluster::metadata::account::{self, AccessKeyRecord, GrantRecord, PasswordRecord, TokenHash, UserRecord};
+use onggi_cluster::metadata::master_keys::MasterKeys;
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::system_change::SystemChange;
 use tokio::sync::Semaphore;
 
+use crate::accounts::factors::{Offer, Seals};
 use crate::accounts::failures::Failures;
 use crate::accounts::password::PasswordHasher;
 use crate::error::Error;
@@ -65,6 +68,7 @@ pub struct AccountService {
     metadata: MetadataAccess,
     hasher: PasswordHasher,
     failures: Arc<Failures>,
+    seals: Arc<Seals>,
     recent: Arc<ShortCache<TokenHash, Caller>>,
     touches: Arc<Semaphore>,
 }
@@ -78,11 +82,12 @@ struct Account {
 }
 
 impl AccountService {
-    pub(super) fn new(metadata: MetadataAccess) -> Self {
+    pub(super) fn new(metadata: MetadataAccess, master_key: &MasterKeys) -> Self {
         Self {
             metadata,
             hasher: PasswordHasher::new(),
             failures: Arc::new(Failures::new(Instant::now())),
+            seals: Arc::new(Seals::new(master_key)),
             recent: Arc::default(),
             touches: Arc::new(Semaphore::new(TOUCHES_MAX)),
         }
@@ -143,6 +148,14 @@ fn of_refusal(error: Error) -> AccountError {
         Error::Refused(Refusal::GrantExpired) => AccountError::ExpiredToken,
         Error::Refused(Refusal::TooManyGrants { max }) => AccountError::TooMany { max },
         Error::Refused(Refusal::PasswordChanged) => AccountError::PasswordChanged,
+        Error::Refused(Refusal::StaleFactors) => AccountError::Stale,
+        Error::Refused(Refusal::TooManyPasskeys { max }) => AccountError::TooMany { max },
+        Error::Refused(Refusal::TooManyCodes { wait_ms }) => {
+            AccountError::TooManyAttempts { retry_after: Duration::from_millis(wait_ms) }
+        }
+        Error::Refused(Refusal::LastFactor) => {
+            AccountError::Denied("you must have a second factor: add another one first")
+        }
         error => AccountError::Service(error),
     }
 }
@@ -163,6 +176,15 @@ pub enum AccountError {
     /// Only returned if the password is right.
     #[error("the user is disabled")]
     Disabled,
+    /// Like the next two, only returned if the password is right.
+    #[error("the user has a second factor: send a code or use a passkey")]
+    FactorNeeded(Offer),
+    #[error("the code or the passkey is wrong, or was used before")]
+    WrongFactor(Offer),
+    #[error("the user must have a second factor: sign in on the web page to set one up")]
+    EnrolmentNeeded,
+    #[error("this took too long, or the account was changed in between: begin again")]
+    Stale,
     #[error("the request has no credentials: sign in first")]
     NoProof,
     /// The token is unknown or revoked, or its user is locked out.
@@ -193,4 +215,14 @@ pub enum AccountError {
     Hashing(String),
     #[error(transparent)]
     Service(#[from] crate::Error),
+}
+
+impl AccountError {
+    /// Returns how the user can go on, if only the second factor is missing.
+    pub fn offer(&self) -> Option<&Offer> {
+        match self {
+            Self::FactorNeeded(offer) | Self::WrongFactor(offer) => Some(offer),
+            _ => None,
+        }
+    }
 }

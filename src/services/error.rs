@@ -291,6 +291,10 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::GrantExpired
         | Refusal::TooManyGrants { .. }
         | Refusal::PasswordChanged
+        | Refusal::StaleFactors
+        | Refusal::TooManyCodes { .. }
+        | Refusal::TooManyPasskeys { .. }
+        | Refusal::LastFactor
         | Refusal::NotVersioned
         | Refusal::ReplicationStands
         | Refusal::NoObjectLock

@@ -130,7 +130,7 @@ impl Services {
         let read_events = ReadEventService::new(metadata.clone(), live_events.clone());
         let objects = ObjectService::new(metadata.clone(), data.clone(), encryption.clone(), live_events.clone());
         let drive = DriveService::new(metadata.clone(), data.clone(), master_key);
-        let accounts = AccountService::new(metadata.clone());
+        let accounts = AccountService::new(metadata.clone(), master_key);
         let identity = IdentityService::new(metadata.clone(), master_key, accounts.clone());
         let policies = PolicyService::new(metadata.clone());
         let buckets = BucketService::new(metadata.clone(), policies.clone(), options.ignores_public_acls);

@@ -180,6 +180,10 @@ impl AuthError {
             | AccountError::ExpiredToken
             | AccountError::WrongPassword
             | AccountError::PasswordChanged => (StatusCode::UNAUTHORIZED, "unauthenticated"),
+            AccountError::FactorNeeded(_) => (StatusCode::UNAUTHORIZED, "second_factor_required"),
+            AccountError::WrongFactor(_) => (StatusCode::UNAUTHORIZED, "wrong_second_factor"),
+            AccountError::EnrolmentNeeded => (StatusCode::FORBIDDEN, "enrolment_required"),
+            AccountError::Stale => (StatusCode::CONFLICT, "begin_again"),
             AccountError::Disabled | AccountError::Denied(_) => (StatusCode::FORBIDDEN, "denied"),
             AccountError::TooManyAttempts { .. } => (StatusCode::TOO_MANY_REQUESTS, "too_many_attempts"),
             AccountError::Busy => (StatusCode::SERVICE_UNAVAILABLE, "overloaded"),
@@ -252,7 +256,12 @@ impl IntoResponse for AuthError {
         self.log();
         let (status, code) = self.answer();
         access::fails_with(code);
-        let mut response = (status, Json(ErrorJson::new(code, self.message(), Map::new()))).into_response();
+        let mut fields = Map::new();
+        if let Some(offer) = self.0.offer() {
+            fields.insert("authenticator".to_owned(), offer.has_authenticator.into());
+            fields.insert("passkey_options".to_owned(), offer.passkey_options.clone().into());
+        }
+        let mut response = (status, Json(ErrorJson::new(code, self.message(), fields))).into_response();
         if status == StatusCode::UNAUTHORIZED {
             // Not Basic, for which browsers would open their own password dialog.
             let challenge = HeaderValue::from_static("Bearer realm=\"onggi\"");

@@ -1,6 +1,6 @@
 //! HTML pages made by the server: text is escaped, and a page can do nothing but what it is for.
-//! Invariant: no images or external resources, and no scripts or frames but those of `with_frame`; the only style sheet is
-//! in the page itself.
+//! Invariant: no images or external resources, and no scripts or frames but those of `with_frame` and
+//! `with_script`; the only style sheet is in the page itself.
 
 use std::fmt::Write as _;
 
@@ -37,6 +37,12 @@ impl Page<'_> {
         // Without a referrer, the form would come from the origin `null`.
         response.headers_mut().insert(REFERRER_POLICY, HeaderValue::from_static("strict-origin"));
         response
+    }
+
+    pub fn with_script(&self, status: StatusCode, script: &str) -> Response {
+        let hash = STANDARD.encode(Sha256::digest(script));
+        let body = format!("{}<script>{script}</script>", self.body);
+        Page { body: &body, ..*self }.allowing(status, &format!("; script-src 'sha256-{hash}'"))
     }
 
     /// `more` is added to the content security policy.

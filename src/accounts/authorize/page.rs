@@ -1,5 +1,7 @@
-//! The pages of `/oauth2/authorize`, without scripts, images or external resources.
+//! The pages of `/oauth2/authorize`, without images or external resources. Only `second_step` has a script.
 //! Invariant: all text from outside is escaped; a page cannot be framed, and its form is sent to this node only.
+
+pub mod second_step;
 
 use std::fmt::Write as _;
 
@@ -56,6 +58,11 @@ impl Language {
         match (self, &error.0) {
             (Self::Korean, AccountError::WrongPassword) => "사용자 이름이나 비밀번호가 틀렸습니다.".to_owned(),
             (Self::Korean, AccountError::Disabled) => "사용이 중지된 사용자입니다.".to_owned(),
+            (Self::Korean, AccountError::WrongFactor(_)) => "코드나 패스키가 틀렸거나 이미 사용되었습니다.".to_owned(),
+            (Self::Korean, AccountError::EnrolmentNeeded) => {
+                "2단계 인증이 필요합니다. 먼저 웹 페이지에 로그인해서 설정하세요.".to_owned()
+            }
+            (Self::Korean, AccountError::Stale) => "시간이 지났습니다. 처음부터 다시 시도하세요.".to_owned(),
             (Self::Korean, AccountError::TooManyAttempts { .. }) => {
                 "실패한 시도가 너무 많습니다. 잠시 후 다시 시도하세요.".to_owned()
             }

@@ -122,6 +122,7 @@ impl Node {
         let sign_in = SignIn {
             user: NAME.to_owned(),
             password: Secret::new(PASSWORD),
+            second: Default::default(),
             device: "test".to_owned(),
             client: String::new(),
             address: IpAddr::V4(Ipv4Addr::LOCALHOST),

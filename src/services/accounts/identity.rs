@@ -253,7 +253,7 @@ impl IdentityService {
     }
 
     /// Gives the root user an access key whose secret is also its password, for an operator who has the disk but no key
-    /// (`onggi recover root`). Can be repeated.
+    /// (`onggi recover root`), and removes its second factors. Can be repeated.
     pub async fn recover_root(&self, key: &KeyPair) -> Result<()> {
         let sealed = self.sealed(UserId::ROOT, key, "recovered")?;
         match self.commit(SystemChange::CreateAccessKey { key: sealed }).await {
@@ -262,7 +262,9 @@ impl IdentityService {
         }
         let root = self.metadata.read_system(|view| account::query::user(view, UserId::ROOT)).await?;
         let name = root.ok_or(Error::Refused(Refusal::NoSuchUser))?.name;
-        self.accounts.set_password(UserId::ROOT, &name, key.secret.clone()).await.map_err(of_account)
+        self.accounts.set_password(UserId::ROOT, &name, key.secret.clone()).await.map_err(of_account)?;
+        // Last, so that the old password is never enough alone.
+        self.accounts.reset_factors(UserId::ROOT).await.map_err(of_account)
     }
 
     /// Clears the cached access keys and tokens, so that a change takes effect on this node at once.

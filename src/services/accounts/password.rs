@@ -21,6 +21,7 @@ use onggi_storage_engine::env::spawn_blocking;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::accounts::access::Caller;
+use crate::accounts::factors::SecondStep;
 use crate::accounts::grants::manage;
 use crate::accounts::{Account, AccountError, AccountService, Result};
 use crate::{Error, KeyPair, Secret};
@@ -121,10 +122,17 @@ fn failed(error: HashError) -> AccountError {
 impl AccountService {
     /// The caller's own sign-in stays valid. If the second step fails, the password is changed, but the caller must
     /// sign in again.
-    pub async fn change_password(&self, caller: &Caller, old: Secret, new: Secret, address: IpAddr) -> Result<()> {
+    pub async fn change_password(
+        &self,
+        caller: &Caller,
+        old: Secret,
+        second: SecondStep,
+        new: Secret,
+        address: IpAddr,
+    ) -> Result<()> {
         let principal = &manage(caller)?.principal;
         check_password(&principal.name, &new)?;
-        let existing = self.prove_again(principal.user, &principal.name, old, address).await?;
+        let existing = self.prove_again(principal.user, &principal.name, old, second, address).await?;
         let hash = self.hasher.hash(new).await?;
         let change =
             SetPassword { user: principal.user, hash, ends_app_passwords: false, expected: Some(existing.sign_ins) };
@@ -168,7 +176,7 @@ impl AccountService {
         self.set_password(user, &account.user.name, KeyPair::generate().secret).await
     }
 
-    async fn commit_password(&self, change: SetPassword) -> Result<u64> {
+    pub(super) async fn commit_password(&self, change: SetPassword) -> Result<u64> {
         match self.commit_system(SystemChange::SetPassword(change)).await? {
             Outcome::PasswordSet { sign_ins } => Ok(sign_ins),
             outcome => Err(AccountError::Service(Error::unexpected(outcome))),

@@ -10,6 +10,7 @@ use onggi_cluster::metadata::account::{AccessToken, CodeTerms, GrantKind, GrantR
 use onggi_cluster::metadata::owner_change::OwnerChange;
 
 use super::exchange::Tokens;
+use super::factors::{Purpose, SecondStep};
 use super::token::{Token, TokenKind};
 use super::{ACCESS_TOKEN_LIFE, AccountService, CODE_LIFE, CONSOLE_LIFE, REFRESH_TOKEN_LIFE, SHOWN_CODE_LIFE, ms};
 use crate::accounts::exchange::Challenge;
@@ -21,6 +22,7 @@ use crate::{KeyPair, Secret, fresh};
 pub struct SignIn {
     pub user: String,
     pub password: Secret,
+    pub second: SecondStep,
     /// Name of the device in the user's list of sign-ins.
     pub device: String,
     /// The OAuth client; empty for first-party clients.
@@ -136,22 +138,55 @@ impl AccountService {
         Ok(code.into_text())
     }
 
-    /// Checks the password of a user who is signed in already.
+    /// Checks the password and the second factor of a user who is signed in already.
     pub(super) async fn prove_again(
         &self,
         user: UserId,
         name: &str,
         password: Secret,
+        second: SecondStep,
         address: IpAddr,
     ) -> Result<PasswordRecord> {
-        let sign_in = SignIn { user: name.to_owned(), password, device: String::new(), client: String::new(), address };
+        let (device, client) = (String::new(), String::new());
+        let sign_in = SignIn { user: name.to_owned(), password, second, device, client, address };
         let proven = self.prove(&sign_in).await?;
         // Another user may have this name in the meantime.
         if proven.user.id == user { Ok(proven.password) } else { Err(AccountError::WrongPassword) }
     }
 
+    /// Returns the user who may change their second factors, and the number of `sign_ins` under which that holds.
+    pub(super) async fn prove_for_factors(&self, sign_in: &SignIn) -> Result<(UserRecord, u64)> {
+        let proven = self.prove_for(sign_in, Purpose::Factors).await?;
+        Ok((proven.user, proven.password.sign_ins))
+    }
+
+    /// Like `open_console`, for a user who has just proven their first factor under this number of `sign_ins`.
+    pub(super) async fn open_console_under(
+        &self,
+        user: UserId,
+        sign_ins: u64,
+        device: String,
+        address: IpAddr,
+    ) -> Result<ConsoleSession> {
+        let account = self.account(user).await?.ok_or(AccountError::Stale)?;
+        let password = account.password.filter(|password| password.sign_ins == sign_ins).ok_or(AccountError::Stale)?;
+        let sign_in = SignIn::vouched(&account.user, device, String::new(), address);
+        self.open_console_of(VerifiedUser { user: account.user, password }, &sign_in).await
+    }
+
     async fn prove(&self, sign_in: &SignIn) -> Result<VerifiedUser> {
-        let proven = self.check(sign_in).await;
+        self.prove_for(sign_in, Purpose::Access).await
+    }
+
+    /// Every door that takes a password leads here.
+    async fn prove_for(&self, sign_in: &SignIn, purpose: Purpose) -> Result<VerifiedUser> {
+        let proven = match self.check(sign_in).await {
+            Ok(proven) => {
+                let checked = Box::pin(self.check_second(&proven.user, &sign_in.second, purpose)).await;
+                checked.map(|()| proven)
+            }
+            Err(error) => Err(error),
+        };
         if let Err(error) = &proven {
             let (user, address, client) = (sign_in.user.escape_debug(), sign_in.address, sign_in.client.escape_debug());
             tracing::warn!(target: "onggi::audit", %user, %address, %client, %error, "sign-in refused");
@@ -190,7 +225,14 @@ impl AccountService {
 
 impl SignIn {
     fn vouched(user: &UserRecord, device: String, client: String, address: IpAddr) -> Self {
-        Self { user: user.name.clone(), password: Secret::new(""), device, client, address }
+        Self {
+            user: user.name.clone(),
+            password: Secret::new(""),
+            second: SecondStep::default(),
+            device,
+            client,
+            address,
+        }
     }
 }
 

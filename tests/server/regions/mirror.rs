@@ -171,6 +171,22 @@ async fn versions(client: &Client) -> Vec<(String, String, bool)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_password_that_needs_a_second_factor_opens_no_other_region() {
+    let (here, there) = (LoggedNode::start("here"), LoggedNode::start("there"));
+    introduce(&here.node, &there.node);
+    create_user(&here.node, "ana");
+    there.node.admin_ok(&["region", "accounts", "home", "take"]);
+    here.node.admin_ok(&["region", "accounts", "there", "send"]);
+    wait_until_told(&here.node).await;
+    assert_eq!(sign_in(&there.node, "ana", PASSWORD).await.status, StatusCode::OK);
+    for (command, status) in [("require", StatusCode::BAD_REQUEST), ("waive", StatusCode::OK)] {
+        here.node.admin_ok(&["user", "second-factor", command, "ana"]);
+        wait_until_told(&here.node).await;
+        assert_eq!(sign_in(&there.node, "ana", PASSWORD).await.status, status, "{command}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_application_fails_over_and_back_with_its_credentials() {
     let (here, there) = (LoggedNode::start("here"), LoggedNode::start("there"));
     introduce(&here.node, &there.node);

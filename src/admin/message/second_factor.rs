@@ -1,0 +1,27 @@
+//! Messages about the second factors of users.
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RequireFactor {
+    pub required: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecondFactors {
+    /// Of everybody.
+    pub required: bool,
+    pub users: Vec<UserFactors>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UserFactors {
+    pub name: String,
+    /// Of this user, whatever is required of everybody.
+    pub required: bool,
+    pub authenticator: bool,
+    pub passkeys: usize,
+    /// How many are left.
+    pub recovery_codes: usize,
+}

@@ -1,0 +1,77 @@
+//! `onggi admin user second-factor`: shows, demands and resets the second factors of users.
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use onggi_admin::message::second_factor::{RequireFactor, SecondFactors, UserFactors};
+use onggi_base::percent::segment;
+use onggi_client::https::AdminClient;
+use onggi_client::output;
+
+#[derive(Debug, Subcommand)]
+pub enum FactorCommand {
+    /// List the second factors of all users
+    List,
+    /// Demand a second factor; users without one are signed out, and must set one up on the web page
+    Require(Whom),
+    /// Take back a demand; the demands of one user and of everybody are independent
+    Waive(Whom),
+    /// Remove the passkeys, authenticator app and recovery codes of a user, and sign the user out
+    Reset { name: String },
+}
+
+#[derive(Debug, Args)]
+pub struct Whom {
+    /// Name of the user
+    #[arg(required_unless_present = "all")]
+    name: Option<String>,
+    /// Everybody, including later users
+    #[arg(long, conflicts_with = "name")]
+    all: bool,
+}
+
+pub async fn run(client: &AdminClient, command: FactorCommand, json: bool) -> Result<()> {
+    match command {
+        FactorCommand::List => print_factors(&client.get::<SecondFactors>("/second-factor").await?, json),
+        FactorCommand::Require(whom) => require(client, whom, true, json).await,
+        FactorCommand::Waive(whom) => require(client, whom, false, json).await,
+        FactorCommand::Reset { name } => {
+            client.delete(&path_of(&name)).await?;
+            output::done(json, &format!("user {name} has no second factor now"))
+        }
+    }
+}
+
+async fn require(client: &AdminClient, whom: Whom, required: bool, json: bool) -> Result<()> {
+    let (path, who) = match whom {
+        Whom { name: Some(name), all: false } => (path_of(&name), format!("user {name}")),
+        _ => ("/second-factor".to_owned(), "everybody".to_owned()),
+    };
+    let _: RequireFactor = client.patch(&path, &RequireFactor { required }).await?;
+    let sentence = match required {
+        true => format!("{who} must have a second factor"),
+        false => format!("the demand that {who} has a second factor was taken back"),
+    };
+    output::done(json, &sentence)
+}
+
+fn path_of(name: &str) -> String {
+    format!("/users/{}/second-factor", segment(name))
+}
+
+fn print_factors(factors: &SecondFactors, json: bool) -> Result<()> {
+    if json {
+        return output::print_json(factors);
+    }
+    let row = |user: &UserFactors| {
+        vec![
+            user.name.clone(),
+            output::yes_no(factors.required || user.required),
+            output::yes_no(user.authenticator),
+            user.passkeys.to_string(),
+            user.recovery_codes.to_string(),
+        ]
+    };
+    let rows: Vec<_> = factors.users.iter().map(row).collect();
+    print!("{}", output::table(&["NAME", "REQUIRED", "APP", "PASSKEYS", "RECOVERY CODES"], &rows));
+    Ok(())
+}

@@ -1,0 +1,216 @@
+//! Second factors: the step that follows a right password, and what admins demand (docs/internals/second-factor.md).
+//! Owns: which proof a user must give. Does not own: the protocols (`onggi-factors`), that a proof works once (`apply`).
+//! Invariant: only `apply` accepts a factor, and no node remembers anything between two steps.
+
+mod changes;
+mod seals;
+
+use std::time::Duration;
+
+use onggi_cluster::id::UserId;
+use onggi_cluster::metadata::account::factor::{self, FactorChange, FactorsRecord, StoredPasskey};
+use onggi_cluster::metadata::account::{self, TokenHash, UserRecord};
+use onggi_cluster::metadata::outcome::Outcome;
+use onggi_cluster::metadata::system_change::SystemChange;
+use onggi_factors::passkey::{Assertion, Passkey, Site};
+use onggi_factors::totp;
+use onggi_storage_engine::format::Level;
+use sha2::{Digest, Sha256};
+
+use crate::accounts::grants::manage;
+use crate::accounts::{AccountError, AccountService, Caller, Result};
+use crate::{Error, Secret, fresh};
+
+pub use changes::{BegunChange, ChangedFactors, FactorAction, FactorRequest};
+pub(super) use seals::Seals;
+
+/// What a client sends beside the password.
+#[derive(Clone, Debug, Default)]
+pub struct SecondStep {
+    /// Where the client has reached us, as `https://host:port`.
+    pub origin: String,
+    /// A code of the authenticator app, or a recovery code.
+    pub otp: Option<Secret>,
+    /// The browser's answer to `Offer::passkey_options`, in JSON.
+    pub passkey: Option<String>,
+}
+
+/// How a user whose password was right can go on, besides with a recovery code.
+#[derive(Clone, Debug)]
+pub struct Offer {
+    pub has_authenticator: bool,
+    /// For `navigator.credentials.get`, in JSON. `None`: the user has no passkey for this origin.
+    pub passkey_options: Option<String>,
+}
+
+pub struct Factors {
+    pub record: FactorsRecord,
+    pub is_required_of_all: bool,
+}
+
+impl Factors {
+    pub fn is_required(&self) -> bool {
+        self.record.is_required || self.is_required_of_all
+    }
+}
+
+/// What a password is given for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Access,
+    /// The only one that is open to a user who must have a factor and has none.
+    Factors,
+}
+
+impl AccountService {
+    /// Returns whether the user has a second factor or must have one. The password alone must then open nothing.
+    pub async fn needs_second_factor(&self, user: UserId) -> Result<bool> {
+        Ok(self.metadata.read_system(move |view| factor::needs_second_factor(view, user)).await?)
+    }
+
+    pub async fn factors(&self, user: UserId) -> Result<Factors> {
+        let factors = self.metadata.read_system(move |view| {
+            Ok(Factors { record: factor::factors(view, user)?, is_required_of_all: factor::is_required_of_all(view)? })
+        });
+        Ok(factors.await?)
+    }
+
+    pub async fn own_factors(&self, caller: &Caller) -> Result<Factors> {
+        self.factors(manage(caller)?.principal.user).await
+    }
+
+    /// Returns whether a factor is demanded of everybody, and the factors of each user.
+    pub async fn all_factors(&self) -> Result<(bool, Vec<(UserRecord, FactorsRecord)>)> {
+        let all = self.metadata.read_system(|view| {
+            let mut users = Vec::new();
+            for user in account::query::users(view)? {
+                let record = factor::factors(view, user.id)?;
+                users.push((user, record));
+            }
+            Ok((factor::is_required_of_all(view)?, users))
+        });
+        Ok(all.await?)
+    }
+
+    pub async fn require_factor(&self, user: UserId, is_required: bool) -> Result<()> {
+        self.commit_factors(FactorChange::Require { user, is_required }).await.map(drop)
+    }
+
+    /// Repeating an interrupted call completes it.
+    pub async fn require_factor_of_all(&self, is_required: bool) -> Result<()> {
+        self.commit_factors(FactorChange::RequireOfAll { is_required }).await.map(drop)
+    }
+
+    /// Removes the factors of a user who has some, and ends their sign-ins.
+    pub async fn reset_factors(&self, user: UserId) -> Result<()> {
+        if self.factors(user).await?.record.has_factor() {
+            self.commit_factors(FactorChange::Reset { user }).await?;
+        }
+        Ok(())
+    }
+
+    /// Call this only after the password was right. A factor that appears later raises the `sign_ins` that were read
+    /// with the password, so the sign-in is void.
+    pub(super) async fn check_second(&self, user: &UserRecord, given: &SecondStep, purpose: Purpose) -> Result<()> {
+        let factors = self.factors(user.id).await?;
+        let record = &factors.record;
+        if !record.has_factor() {
+            let is_barred = factors.is_required() && purpose == Purpose::Access;
+            return if is_barred { Err(AccountError::EnrolmentNeeded) } else { Ok(()) };
+        }
+        let used = match (&given.passkey, &given.otp) {
+            (Some(answer), _) => self.use_of_passkey(user, record, answer),
+            (None, Some(otp)) => self.use_of_code(user.id, record, otp)?,
+            (None, None) => return Err(AccountError::FactorNeeded(self.offer(user.id, record, &given.origin)?)),
+        };
+        let Some(change) = used else {
+            return Err(AccountError::WrongFactor(self.offer(user.id, record, &given.origin)?));
+        };
+        let is_recovery = matches!(change, FactorChange::UseRecoveryCode { .. });
+        if self.commit_factors(change).await? != Outcome::Done {
+            return Err(AccountError::WrongFactor(self.offer(user.id, record, &given.origin)?));
+        }
+        if is_recovery {
+            tracing::info!(target: "onggi::audit", user = %user.name, action = "use recovery code", "account changed");
+        }
+        Ok(())
+    }
+
+    fn offer(&self, user: UserId, record: &FactorsRecord, origin: &str) -> Result<Offer> {
+        let mut offer = Offer { has_authenticator: record.authenticator.is_some(), passkey_options: None };
+        let Some(site) = Site::of(origin) else { return Ok(offer) };
+        let known = passkeys_at(record, &site);
+        if !known.is_empty() {
+            let challenge = self.seals.issue(&challenge_name(user, record), &[])?;
+            offer.passkey_options = Some(site.request_options(&challenge, &known).map_err(Error::Secret)?);
+        }
+        Ok(offer)
+    }
+
+    /// The origin is the one on record, because whoever relays an assertion chooses that of the request.
+    fn use_of_passkey(&self, user: &UserRecord, record: &FactorsRecord, answer: &str) -> Option<FactorChange> {
+        let assertion = Assertion::parse(answer).ok()?;
+        self.seals.redeem(&challenge_name(user.id, record), &assertion.challenge)?;
+        let stored = record.passkeys.iter().find(|passkey| passkey.id == assertion.id)?;
+        let verified = Site::of(&stored.origin)?.verify(&handle(user), &passkey(stored), &assertion);
+        let counter = verified.inspect_err(|problem| tracing::info!(?problem, "a passkey was refused")).ok()?;
+        Some(FactorChange::UsePasskey { user: user.id, assertions: record.assertions, id: assertion.id, counter })
+    }
+
+    /// Recovery codes cannot be guessed and have no budget, so that wrong codes of somebody else lock nobody out.
+    fn use_of_code(&self, user: UserId, record: &FactorsRecord, otp: &Secret) -> Result<Option<FactorChange>> {
+        let code = plain(otp.expose());
+        if code.len() != totp::DIGITS {
+            let hash = recovery_hash(user, &code);
+            return Ok(record.recovery_codes.contains(&hash).then_some(FactorChange::UseRecoveryCode { user, hash }));
+        }
+        let Some(app) = &record.authenticator else { return Ok(None) };
+        let now_ms = fresh::unix_ms();
+        // `apply` decides this. Asking here keeps a flood of guesses out of the log.
+        let retry_after = Duration::from_millis(app.wait_ms(now_ms));
+        if !retry_after.is_zero() {
+            return Err(AccountError::TooManyAttempts { retry_after });
+        }
+        let secret = self.seals.open_secret(&secret_name(user), &app.sealed_secret)?;
+        let step = totp::step_of(&secret, &code, now_ms);
+        Ok(Some(FactorChange::UseCode { user, revision: record.revision, step }))
+    }
+
+    async fn commit_factors(&self, change: FactorChange) -> Result<Outcome> {
+        self.metadata.require_level(Level(3)).await?;
+        self.commit_system(SystemChange::ChangeFactors(change)).await
+    }
+}
+
+/// Removes the spaces and dashes with which codes are shown.
+fn plain(code: &str) -> String {
+    code.chars().filter(|c| !c.is_whitespace() && *c != '-').map(|c| c.to_ascii_lowercase()).collect()
+}
+
+/// A code has 80 random bits, so it needs no slow hash.
+fn recovery_hash(user: UserId, code: &str) -> TokenHash {
+    Sha256::digest(format!("onggi recovery code {} {}", user.0, plain(code))).into()
+}
+
+/// With a space, which no access key has.
+fn secret_name(user: UserId) -> String {
+    format!("authenticator {}", user.0)
+}
+
+fn challenge_name(user: UserId, record: &FactorsRecord) -> String {
+    format!("challenge {} {}", user.0, record.assertions)
+}
+
+/// WebAuthn's user handle. An authenticator keeps one passkey for each, so two clusters on a host must not share one.
+fn handle(user: &UserRecord) -> Vec<u8> {
+    Sha256::digest(format!("onggi user {} {}", user.id.0, user.created_ms)).to_vec()
+}
+
+fn passkeys_at(record: &FactorsRecord, site: &Site) -> Vec<Passkey> {
+    record.passkeys.iter().filter(|stored| stored.origin == site.origin()).map(passkey).collect()
+}
+
+fn passkey(stored: &StoredPasskey) -> Passkey {
+    let StoredPasskey { id, public_key, algorithm, counter, is_backup_eligible, .. } = stored.clone();
+    Passkey { id, public_key, algorithm, counter, is_backup_eligible }
+}

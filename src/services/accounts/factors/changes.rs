@@ -1,0 +1,215 @@
+//! Changes of a user's own factors, in two steps: a fresh proof gives a ticket, and the ticket allows one change.
+//! Invariant: no sign-in is needed or enough, so that a user who may not sign in yet can enrol, and a stolen session
+//! cannot.
+
+use std::net::IpAddr;
+
+use onggi_cluster::id::UserId;
+use onggi_cluster::metadata::account::factor::{
+    AuthenticatorApp, FactorChange, FactorEdit, FactorsRecord, StoredPasskey,
+};
+use onggi_cluster::metadata::account::{self, SetPassword, UserRecord};
+use onggi_factors::passkey::{Passkey, Site};
+use onggi_factors::totp;
+use serde::{Deserialize, Serialize};
+use subtle::ConstantTimeEq;
+
+use super::{handle, passkeys_at, plain, recovery_hash, secret_name};
+use crate::accounts::sign_in::shown;
+use crate::accounts::{AccountError, AccountService, ConsoleSession, Result, SignIn, check_password};
+use crate::{Error, Secret, fresh};
+
+const TICKET: &str = "ticket";
+const RECOVERY_CODES: usize = 10;
+
+#[derive(Serialize, Deserialize)]
+struct Ticket {
+    user: u64,
+    sign_ins: u64,
+    revision: u64,
+    origin: String,
+    secret: [u8; totp::SECRET_BYTES],
+    challenge: [u8; 32],
+    needs_new_password: bool,
+}
+
+/// A ticket, with all that a client needs to add either kind of factor.
+pub struct BegunChange {
+    pub ticket: String,
+    /// For a new authenticator app, in Base32.
+    pub secret: Secret,
+    pub uri: Secret,
+    /// For `navigator.credentials.create`, in JSON. `None`: the origin has no host name.
+    pub passkey_options: Option<String>,
+    /// The password is the secret of an access key, as root's first one is, and keys need no second factor.
+    pub needs_new_password: bool,
+}
+
+pub enum FactorAction {
+    /// Replaces the app that the user had.
+    AddAuthenticator {
+        otp: Secret,
+    },
+    RemoveAuthenticator,
+    AddPasskey {
+        name: String,
+        answer: String,
+    },
+    RemovePasskey {
+        id: Vec<u8>,
+    },
+    NewRecoveryCodes,
+}
+
+pub struct FactorRequest {
+    pub ticket: String,
+    pub action: FactorAction,
+    /// Only used if the ticket asks for it.
+    pub new_password: Option<Secret>,
+    /// Name of the browser in the user's list of sign-ins.
+    pub device: String,
+    pub address: IpAddr,
+}
+
+pub struct ChangedFactors {
+    /// Empty if the old ones stay. They cannot be shown again.
+    pub recovery_codes: Vec<String>,
+    /// A first factor ends all sign-ins, and this one takes their place.
+    pub session: Option<ConsoleSession>,
+}
+
+impl AccountService {
+    pub async fn begin_factor_change(&self, sign_in: SignIn) -> Result<BegunChange> {
+        let (user, sign_ins) = self.prove_for_factors(&sign_in).await?;
+        let record = self.factors(user.id).await?.record;
+        let needs_new_password = !record.has_factor() && self.is_secret_of_key(user.id, &sign_in.password).await?;
+        let (mut secret, mut challenge) = ([0; totp::SECRET_BYTES], [0; 32]);
+        fresh::fill(&mut secret);
+        fresh::fill(&mut challenge);
+        let origin = sign_in.second.origin;
+        let options = Site::of(&origin)
+            .map(|site| site.creation_options(&handle(&user), &user.name, &challenge, &passkeys_at(&record, &site)));
+        // With the host, because some apps replace an entry of the same name.
+        let uri = totp::uri(&secret, &format!("{}@{}", user.name, origin.trim_start_matches("https://")));
+        let revision = record.revision;
+        let ticket = Ticket { user: user.id.0, sign_ins, revision, origin, secret, challenge, needs_new_password };
+        let ticket = serde_json::to_vec(&ticket).map_err(|error| Error::Secret(error.into()))?;
+        Ok(BegunChange {
+            ticket: self.seals.issue_text(TICKET, &ticket)?,
+            secret: Secret::new(totp::base32(&secret)),
+            uri: Secret::new(uri),
+            passkey_options: options.transpose().map_err(Error::Secret)?,
+            needs_new_password,
+        })
+    }
+
+    pub async fn change_factors(&self, request: FactorRequest) -> Result<ChangedFactors> {
+        let FactorRequest { ticket, action, new_password, device, address } = request;
+        let ticket = self.seals.redeem_text(TICKET, &ticket)?;
+        let ticket: Ticket = serde_json::from_slice(&ticket).map_err(|_| AccountError::Stale)?;
+        let account = self.account(UserId(ticket.user)).await?.filter(|account| account.user.enabled);
+        let user = account.ok_or(AccountError::Disabled)?.user;
+        let record = self.factors(user.id).await?.record;
+        if record.revision != ticket.revision {
+            return Err(AccountError::Stale);
+        }
+        let (edit, what) = self.edit_of(action, &ticket, &user, &record)?;
+        let is_first = !record.has_factor();
+        let mut sign_ins = ticket.sign_ins;
+        if ticket.needs_new_password {
+            sign_ins = self.part_password_from_key(&user, new_password, sign_ins).await?;
+        }
+        let count = if is_first || edit == FactorEdit::Keep { RECOVERY_CODES } else { 0 };
+        let codes: Vec<String> = std::iter::repeat_with(recovery_code).take(count).collect();
+        let recovery_codes = codes.iter().map(|code| recovery_hash(user.id, code)).collect();
+        let revision = ticket.revision;
+        self.commit_factors(FactorChange::EditFactors { user: user.id, sign_ins, revision, edit, recovery_codes })
+            .await?;
+        tracing::info!(target: "onggi::audit", user = %user.name, %address, action = what, "account changed");
+        // If this fails, the user still needs the recovery codes, and can sign in again.
+        let session = match is_first {
+            true => self.open_console_under(user.id, sign_ins + 1, device, address).await.ok(),
+            false => None,
+        };
+        Ok(ChangedFactors { recovery_codes: codes, session })
+    }
+
+    /// Verifies a new factor. Also returns the action as the audit log names it.
+    fn edit_of(
+        &self,
+        action: FactorAction,
+        ticket: &Ticket,
+        user: &UserRecord,
+        record: &FactorsRecord,
+    ) -> Result<(FactorEdit, &'static str)> {
+        match action {
+            FactorAction::AddAuthenticator { otp } => {
+                let used_step = totp::step_of(&ticket.secret, &plain(otp.expose()), fresh::unix_ms())
+                    .ok_or(AccountError::Invalid("the code does not match: check the clock of the device"))?;
+                let sealed_secret = self.seals.seal_secret(&secret_name(user.id), &ticket.secret)?;
+                let app = AuthenticatorApp { sealed_secret, used_step, forgiven_ms: 0 };
+                Ok((FactorEdit::SetAuthenticator(Some(app)), "add authenticator app"))
+            }
+            FactorAction::AddPasskey { name, answer } => {
+                let passkey = new_passkey(ticket, user, &name, &answer)?;
+                if record.passkeys.iter().any(|known| known.id == passkey.id) {
+                    return Err(AccountError::Invalid("this passkey was added before"));
+                }
+                Ok((FactorEdit::AddPasskey(passkey), "add passkey"))
+            }
+            FactorAction::RemoveAuthenticator if record.authenticator.is_some() => {
+                Ok((FactorEdit::SetAuthenticator(None), "remove authenticator app"))
+            }
+            FactorAction::RemovePasskey { id } if record.passkeys.iter().any(|known| known.id == id) => {
+                Ok((FactorEdit::RemovePasskey { id }, "remove passkey"))
+            }
+            FactorAction::NewRecoveryCodes if record.has_factor() => Ok((FactorEdit::Keep, "new recovery codes")),
+            _ => Err(AccountError::Invalid("there is no such second factor")),
+        }
+    }
+
+    /// Returns the new number of `sign_ins`.
+    async fn part_password_from_key(&self, user: &UserRecord, new: Option<Secret>, sign_ins: u64) -> Result<u64> {
+        let refused =
+            || AccountError::PasswordRule("the password is the secret of an access key: choose another one".into());
+        let new = new.ok_or_else(refused)?;
+        check_password(&user.name, &new)?;
+        if self.is_secret_of_key(user.id, &new).await? {
+            return Err(refused());
+        }
+        let hash = self.hasher.hash(new).await?;
+        let change = SetPassword { user: user.id, hash, ends_app_passwords: false, expected: Some(sign_ins) };
+        let sign_ins = self.commit_password(change).await?;
+        tracing::info!(target: "onggi::audit", user = %user.name, action = "change password", "account changed");
+        Ok(sign_ins)
+    }
+
+    async fn is_secret_of_key(&self, user: UserId, password: &Secret) -> Result<bool> {
+        let keys = self.metadata.read_system(move |view| account::query::access_keys(view, user)).await?;
+        let mut secrets =
+            keys.iter().filter_map(|key| self.seals.open_secret(&key.access_key, &key.sealed_secret).ok());
+        Ok(secrets.any(|secret| bool::from(secret.as_slice().ct_eq(password.expose().as_bytes()))))
+    }
+}
+
+fn new_passkey(ticket: &Ticket, user: &UserRecord, name: &str, answer: &str) -> Result<StoredPasskey> {
+    let name = shown(name);
+    if name.is_empty() {
+        return Err(AccountError::Invalid("a passkey needs a name, by which you can find it to remove it"));
+    }
+    let site = Site::of(&ticket.origin).ok_or(AccountError::Invalid("passkeys need a host name, not an IP address"))?;
+    let made = site.register(&handle(user), &ticket.challenge, answer).map_err(|problem| {
+        tracing::info!(?problem, "a new passkey was refused");
+        AccountError::Invalid("the passkey could not be verified")
+    })?;
+    let Passkey { id, public_key, algorithm, counter, is_backup_eligible } = made;
+    let (origin, created_ms) = (site.origin().to_owned(), fresh::unix_ms());
+    Ok(StoredPasskey { id, name, origin, public_key, algorithm, counter, is_backup_eligible, created_ms })
+}
+
+/// Like `3f9c-07ab-e214-5d60-c8b1`.
+fn recovery_code() -> String {
+    let mut bytes = [0; 10];
+    fresh::fill(&mut bytes);
+    bytes.chunks(2).map(hex::encode).collect::<Vec<_>>().join("-")
+}

@@ -1,0 +1,67 @@
+//! Seals the secrets of authenticator apps, and what a client carries from one step of a sign-in to the next.
+//! Invariant: what a client carries opens on every node, under its own name only, and for ten minutes.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bytes::Bytes;
+use onggi_cluster::metadata::master_keys::MasterKeys;
+use onggi_cluster::metadata::secret_box::SecretBox;
+
+use crate::accounts::{AccountError, AccountService, Result};
+use crate::{Error, Secret, fresh};
+
+const CARRIED_LIFE_MS: u64 = 10 * 60 * 1000;
+const PASSWORD: &str = "password";
+
+pub(in crate::accounts) struct Seals {
+    stored: SecretBox,
+    /// Without earlier master keys, which would be enough to forge a ticket.
+    carried: SecretBox,
+}
+
+impl Seals {
+    pub fn new(master_key: &MasterKeys) -> Self {
+        let carried = SecretBox::new(master_key.derived("onggi second factor v1").without_earlier());
+        Self { stored: SecretBox::new(master_key), carried }
+    }
+
+    pub fn seal_secret(&self, name: &str, secret: &[u8]) -> Result<Bytes> {
+        Ok(self.stored.seal(name, secret).map_err(|error| Error::Secret(error.into()))?)
+    }
+
+    pub fn open_secret(&self, name: &str, sealed: &[u8]) -> Result<Vec<u8>> {
+        Ok(self.stored.open(name, sealed).map_err(|error| Error::Secret(error.into()))?)
+    }
+
+    /// The result has 192 random bits, so it also serves as a challenge.
+    pub fn issue(&self, name: &str, content: &[u8]) -> Result<Bytes> {
+        let mut dated = (fresh::unix_ms() + CARRIED_LIFE_MS).to_be_bytes().to_vec();
+        dated.extend_from_slice(content);
+        Ok(self.carried.seal(name, &dated).map_err(|error| Error::Secret(error.into()))?)
+    }
+
+    pub fn redeem(&self, name: &str, issued: &[u8]) -> Option<Vec<u8>> {
+        let dated = self.carried.open(name, issued).ok()?;
+        let (expires_ms, content) = dated.split_first_chunk::<8>()?;
+        (fresh::unix_ms() < u64::from_be_bytes(*expires_ms)).then(|| content.to_vec())
+    }
+
+    pub fn issue_text(&self, name: &str, content: &[u8]) -> Result<String> {
+        Ok(URL_SAFE_NO_PAD.encode(self.issue(name, content)?))
+    }
+
+    pub fn redeem_text(&self, name: &str, issued: &str) -> Result<Vec<u8>> {
+        URL_SAFE_NO_PAD.decode(issued).ok().and_then(|issued| self.redeem(name, &issued)).ok_or(AccountError::Stale)
+    }
+}
+
+impl AccountService {
+    /// For a form that must send the password again with the second factor, and must not contain it.
+    pub fn seal_password(&self, password: &Secret) -> Result<String> {
+        self.seals.issue_text(PASSWORD, password.expose().as_bytes())
+    }
+
+    pub fn open_password(&self, sealed: &str) -> Result<Secret> {
+        String::from_utf8(self.seals.redeem_text(PASSWORD, sealed)?).map(Secret::new).map_err(|_| AccountError::Stale)
+    }
+}

@@ -1,0 +1,205 @@
+"""Second factors at every door that takes a password, with codes from `oathtool`. Passkeys need tests/console."""
+
+import base64
+import hashlib
+import json
+import os
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+import requests
+
+from cluster import Cluster
+from contract import Contract
+from drive_user import PASSWORD, administer, s3_of, sign_up
+from server import Server, ca_file
+
+BINARY = Path(os.environ["ONGGI_BIN"])
+VERIFIER = "v" * 43
+CHALLENGE = base64.urlsafe_b64encode(hashlib.sha256(VERIFIER.encode()).digest()).rstrip(b"=").decode()
+CLIENT = {"response_type": "code", "client_id": "app", "redirect_uri": "http://127.0.0.1:1/"}
+CLIENT |= {"code_challenge": CHALLENGE, "code_challenge_method": "S256"}
+BEGIN, CHANGE = "/account/second_factor/begin", "/account/second_factor/change"
+
+
+def oathtool(secret, seconds=0):
+    """Returns the code of this many seconds from now. That of the next step is still unused after one of now."""
+    command = ["oathtool", "--totp", "--base32", "--now", f"now + {seconds} seconds", secret]
+    return subprocess.run(command, capture_output=True, text=True, timeout=60, check=True).stdout.strip()
+
+
+def error_of(answer):
+    error = answer.json()["error"]
+    return error if isinstance(error, str) else error["code"]
+
+
+class Doors:
+    """The web port of a node, for one user."""
+
+    def __init__(self, url, authority, name, password=PASSWORD):
+        self.url, self.ca_file, self.name, self.password = url, str(authority), name, password
+
+    def ask(self, method, path, **request):
+        return requests.request(method, self.url + path, verify=self.ca_file, timeout=60, allow_redirects=False, **request)
+
+    def page(self, path="/console/session", **second):
+        return self.ask("post", path, json={"user": self.name, "password": self.password} | second)
+
+    def token(self, **second):
+        return self.ask("post", "/oauth2/token", data={"grant_type": "password", "username": self.name, "password": self.password} | second)
+
+    def authorize(self):
+        return self.ask("post", "/oauth2/authorize", data=CLIENT | {"username": self.name, "password": self.password})
+
+    def change(self, ticket, action, **more):
+        return self.ask("post", CHANGE, json={"ticket": ticket["ticket"], "action": action} | more)
+
+    def enrol(self, **more):
+        """Returns the app's secret and the recovery codes."""
+        ticket = self.page(BEGIN).json()
+        changed = self.change(ticket, "add_authenticator", otp=oathtool(ticket["secret"]), **more)
+        return ticket["secret"], changed.json()["recovery_codes"]
+
+    def opens(self, **proof):
+        return self.ask("get", "/account", **proof).ok
+
+    def check_closed(self, code):
+        page, token, authorize = self.page(), self.token(), self.authorize()
+        assert error_of(page) == code and not page.cookies
+        assert token.status_code == 400
+        assert authorize.status_code in (401, 403) and "onc_" not in authorize.text and self.password not in authorize.text
+        for method, path in [("get", "/account"), ("propfind", f"/remote.php/dav/files/{self.name}/")]:
+            assert self.ask(method, path, auth=(self.name, self.password)).status_code == 401
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory):
+    server = Server.start(BINARY, tmp_path_factory.mktemp("factors"), tls=True)
+    yield server
+    server.stop()
+
+
+def person(server, name):
+    user = sign_up(BINARY, server, name)
+    return user, Doors(server.web, user.ca_file, name)
+
+
+def admin(server, *command):
+    return json.loads(administer(BINARY, server, "--json", "user", "second-factor", *command))
+
+
+def test_the_password_alone_opens_no_door(server, tmp_path):
+    user, ann = person(server, "ann")
+    app = {"auth": ("ann", ann.ask("post", "/account/app_passwords", json={"name": "a"}, headers=user.headers).json()["password"])}
+    s3, cookies, early = s3_of(BINARY, server, "ann"), ann.page().cookies, ann.page(BEGIN).json()
+    assert ann.opens(headers=user.headers) and ann.opens(cookies=cookies)
+    assert ann.change(early, "add_authenticator", otp=oathtool(early["secret"], 120)).status_code == 400
+    secret, codes = ann.enrol()
+
+    ann.check_closed("second_factor_required")
+    assert error_of(ann.page(BEGIN)) == error_of(ann.token()) == "second_factor_required"
+    assert error_of(ann.change(early, "add_authenticator", otp=oathtool(early["secret"]))) == "begin_again"
+    assert not ann.opens(headers=user.headers) and not ann.opens(cookies=cookies)
+    assert ann.opens(**app) and "Buckets" in s3.list_buckets()
+    assert ann.ask("get", "/account/second_factor", **app).status_code == 403
+    assert error_of(Doors(ann.url, ann.ca_file, "ann", "not the password").page(otp=codes[0])) == "unauthenticated"
+
+    assert error_of(ann.page(otp=oathtool(secret, 120))) == "wrong_second_factor"
+    code = oathtool(secret, 30)
+    login = [BINARY, "drive", "--home", tmp_path, "login", ann.url, "--user", "ann", "--ca", ann.ca_file, "--password-stdin"]
+    for lines, succeeds in [([PASSWORD], False), ([PASSWORD, code], True), ([PASSWORD, code], False)]:
+        done = subprocess.run(login, input="\n".join(lines), text=True, capture_output=True, timeout=60, check=False)
+        assert (done.returncode == 0) == succeeds, done.stderr
+
+    sealed = re.search(r'name="sealed_password" value="([^"]+)"', ann.authorize().text)[1]
+    form = CLIENT | {"username": "ann", "sealed_password": sealed}
+    assert ann.ask("post", "/oauth2/authorize", data=form).status_code == 401
+    assert "code=onc_" in ann.ask("post", "/oauth2/authorize", data=form | {"otp": codes[0].upper()}).headers["Location"]
+    assert error_of(ann.page(otp=codes[0])) == "wrong_second_factor"
+
+    headers = {"Authorization": f"Bearer {ann.token(otp=codes[1]).json()['access_token']}"}
+    change = {"old": PASSWORD, "new": "another password"}
+    assert error_of(ann.ask("post", "/account/password", json=change, headers=headers)) == "second_factor_required"
+    assert ann.ask("post", "/account/password", json=change | {"otp": codes[2]}, headers=headers).ok
+
+    for file in [server.log, *(file for file in server.data_dir.rglob("*.log") if file.is_file())]:
+        stored = file.read_bytes()
+        for plain in [secret.encode(), base64.b32decode(secret), codes[9].encode(), codes[9].replace("-", "").encode()]:
+            assert plain not in stored, file
+
+
+def test_changes_take_a_fresh_proof_and_are_as_described(server):
+    user, ben = person(server, "ben")
+    api = Contract(ben.ask("get", "/docs/openapi.json").json(), user)
+    _, codes = ben.enrol()
+    proof = {"user": "ben", "password": PASSWORD}
+    assert api.ask("post", BEGIN, token=None, json=proof).status_code == 401
+    ticket = api.ask("post", BEGIN, token=None, json=proof | {"otp": codes[0]}).json()
+    renewal = {"ticket": ticket["ticket"], "action": "new_recovery_codes"}
+    new = api.ask("post", CHANGE, token=None, json=renewal).json()["recovery_codes"]
+    assert error_of(ben.change(ticket, "remove_authenticator")) == error_of(ben.change({"ticket": "x"}, "remove_authenticator")) == "begin_again"
+    assert error_of(ben.page(otp=codes[1])) == "wrong_second_factor"
+    listed = api.ask("get", "/account/second_factor", token=ben.token(otp=new[0]).json()["access_token"]).json()
+    assert listed == {"required": False, "authenticator": True, "passkeys": [], "recovery_codes": 9}
+    api.covers("factors")
+    assert ben.change(ben.page(BEGIN, otp=new[1]).json(), "remove_authenticator").ok
+    assert ben.page().ok
+
+
+@pytest.mark.parametrize(("name", "whom"), [("cy", "cy"), ("dee", "--all")])
+def test_admins_demand_and_reset(server, name, whom):
+    user, doors = person(server, name)
+    admin(server, "require", whom)
+    try:
+        assert not doors.opens(headers=user.headers)
+        doors.check_closed("enrolment_required")
+        _, codes = doors.enrol()
+        cookies = doors.page(otp=codes[0]).cookies
+        assert doors.opens(cookies=cookies)
+        assert doors.change(doors.page(BEGIN, otp=codes[1]).json(), "remove_authenticator").status_code == 403
+        assert [one["recovery_codes"] for one in admin(server, "list")["users"] if one["name"] == name] == [8]
+        admin(server, "reset", name)
+        assert not doors.opens(cookies=cookies)
+        assert error_of(doors.page(otp=codes[2])) == "enrolment_required"
+    finally:
+        admin(server, "waive", whom)
+    assert doors.page().ok
+
+
+def test_root_parts_its_password_from_its_key_and_can_be_recovered(server):
+    root = Doors(server.web, server.endpoint.ca_file, server.endpoint.access_key, server.endpoint.secret_key)
+    ticket = root.page(BEGIN).json()
+    for same in [{}, {"new_password": root.password}]:
+        assert error_of(root.change(ticket, "add_authenticator", otp=oathtool(ticket["secret"]), **same)) == "password_rule"
+    root.enrol(new_password=PASSWORD)
+    root.password = PASSWORD
+    root.check_closed("second_factor_required")
+
+    server.stop()
+    subprocess.run([BINARY, "recover", "root", "--data-dir", server.data_dir], capture_output=True, timeout=60, check=True)
+    server.restart()
+    password = re.search(r"SECRET_KEY=(\S+)", (server.data_dir / "root-credentials").read_text())[1]
+    assert Doors(root.url, root.ca_file, "root", password).page().json()["admin"]
+
+
+def test_nodes_share_tickets_used_codes_and_the_budget_of_wrong_ones(tmp_path):
+    cluster = Cluster(BINARY, tmp_path)
+    try:
+        one, other = (
+            Doors(f"https://127.0.0.1:{member.web_port}", ca_file(BINARY, member.data_dir), "root", cluster.keys[1])
+            for member in [cluster.add_member(), cluster.add_member()]
+        )
+        ticket = one.page(BEGIN).json()
+        secret = ticket["secret"]
+        first = oathtool(secret)
+        codes = other.change(ticket, "add_authenticator", otp=first, new_password=PASSWORD).json()["recovery_codes"]
+        one.password = other.password = PASSWORD
+        for doors in [one, other] * 5:
+            assert error_of(doors.page(otp=first)) == "wrong_second_factor"
+        for doors in [one, other]:
+            assert doors.page(otp=oathtool(secret, 30)).status_code == 429
+        assert one.page(otp=codes[0]).ok and not other.page(otp=codes[0]).ok
+    finally:
+        cluster.kill()
