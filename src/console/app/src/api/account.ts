@@ -1,5 +1,6 @@
 // API calls for the user's account: quota, devices, passwords, keys.
 import { call } from './http'
+import type { Second } from './session'
 import type { AccessKey, Account, AppPassword, CreatedKey, Device, KeyDoor, Usage } from './types'
 
 export const account = () => call<Account>('GET', '/account')
@@ -7,7 +8,7 @@ export const usage = () => call<Usage>('GET', '/account/usage')
 export const revokeDevice = (id: string) => call('DELETE', `/account/sessions/${encodeURIComponent(id)}`)
 export const createAppPassword = (name: string) => call<AppPassword>('POST', '/account/app_passwords', { name })
 export const revokeAppPassword = (id: string) => call('DELETE', `/account/app_passwords/${encodeURIComponent(id)}`)
-export const changePassword = (old: string, next: string) => call('POST', '/account/password', { old, new: next })
+export const changePassword = (old: string, next: string, second?: Second) => call('POST', '/account/password', { old, new: next, ...second })
 
 export async function devices(): Promise<Device[]> {
   return (await call<{ sessions: Device[] }>('GET', '/account/sessions')).sessions

@@ -7,7 +7,13 @@ export interface ConsoleSession {
   admin: boolean
 }
 
-export const signIn = (user: string, password: string) => call<ConsoleSession>('POST', '/console/session', { user, password })
+/** A second factor: a code, or the answer of a passkey. */
+export interface Second {
+  otp?: string
+  passkey?: string
+}
+
+export const signIn = (user: string, password: string, second?: Second) => call<ConsoleSession>('POST', '/console/session', { user, password, ...second })
 /** The name of the identity provider, or `null` if there is no single sign-on. */
 export const provider = async () => (await call<{ name: string | null }>('GET', '/oauth2/provider')).name
 export const signOut = () => call('DELETE', '/console/session')

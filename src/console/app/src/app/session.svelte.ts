@@ -28,8 +28,8 @@ class Session {
     }
   }
 
-  async signIn(user: string, password: string): Promise<void> {
-    this.#enter(await api.signIn(user, password))
+  async signIn(user: string, password: string, second?: api.Second): Promise<void> {
+    this.#enter(await api.signIn(user, password, second))
   }
 
   async signOut(): Promise<void> {

@@ -1,12 +1,17 @@
-<!-- Signed-in devices, app passwords, and the user's own password. -->
+<!-- Signed-in devices, app passwords, and the user's own password and second factors. -->
 <script lang="ts">
   import * as account from '../api/account'
+  import { offerOf, type Offer } from '../api/factors'
+  import type { Second } from '../api/session'
   import type { AppPassword, Device } from '../api/types'
   import { session } from '../app/session.svelte'
   import { toasts } from '../app/toasts.svelte'
+  import OwnFactors from '../factors/OwnFactors.svelte'
+  import SecondStep from '../factors/SecondStep.svelte'
   import { attempt } from '../folder/actions'
   import Button from '../ui/Button.svelte'
   import Card from '../ui/Card.svelte'
+  import Dialog from '../ui/Dialog.svelte'
   import Field from '../ui/Field.svelte'
   import NewSecrets from '../ui/NewSecrets.svelte'
   import Page from '../ui/Page.svelte'
@@ -15,12 +20,14 @@
   import ShortForm from '../ui/ShortForm.svelte'
   import { dateTime, t } from '../words/words'
 
+  const { user }: { user: string } = $props()
   let devices = $state.raw<Device[]>([])
   let passwords = $state.raw<AppPassword[]>([])
   let created = $state.raw<AppPassword | null>(null)
   let name = $state('')
   let old = $state('')
   let next = $state('')
+  let offer = $state.raw<Offer | null>(null)
 
   const load = () =>
     attempt(async () => {
@@ -50,12 +57,20 @@
       await load()
     })
 
+  async function changeWith(second?: Second) {
+    await account.changePassword(old, next, second)
+    old = next = ''
+    offer = null
+    toasts.say(t('password_changed'))
+  }
+
   const change = () =>
-    attempt(async () => {
-      await account.changePassword(old, next)
-      old = next = ''
-      toasts.say(t('password_changed'))
-    })
+    attempt(() =>
+      changeWith().catch((error) => {
+        offer = offerOf(error)
+        if (!offer) throw error
+      }),
+    )
 </script>
 
 <Page title={t('nav_devices')}>
@@ -99,4 +114,6 @@
       <Button type="submit">{t('password_change')}</Button>
     </ShortForm>
   </Card>
+  <OwnFactors {user} changed={load} />
 </Page>
+{#if offer}<Dialog title={t('password_change')} close={() => (offer = null)}><SecondStep first={offer} send={changeWith} /></Dialog>{/if}

@@ -7,12 +7,14 @@
   import Field from '../ui/Field.svelte'
   import Jar from '../ui/Jar.svelte'
   import { inWords } from '../words/errors'
-  import { t } from '../words/words'
+  import { managing, t } from '../words/words'
 
   let user = $state('')
   let password = $state('')
   let problem = $state('')
   let busy = $state(false)
+  /** Why a right password was not enough. */
+  let refusal = $state.raw<ApiError | null>(null)
   // The password works without this answer.
   const provider = api.provider().catch(() => null)
 
@@ -27,6 +29,10 @@
     try {
       await session.signIn(user.trim(), password)
     } catch (error) {
+      if (error instanceof ApiError && ['second_factor_required', 'enrolment_required'].includes(error.code)) {
+        refusal = error
+        return
+      }
       const wrong = error instanceof ApiError && error.status === 401
       problem = wrong ? t('signin_wrong') : inWords(error)
       password = ''
@@ -37,23 +43,31 @@
 </script>
 
 <main>
-  <form onsubmit={submit}>
-    <header>
-      <Jar size={52} />
+  {#if refusal}
+    <section>
       <h1>{t('product')}</h1>
-    </header>
-    <Field label={t('signin_user')} name="username" autocomplete="username" autocapitalize="none" spellcheck="false" required bind:value={user} />
-    <Field label={t('signin_password')} name="password" type="password" autocomplete="current-password" required bind:value={password} />
-    <p class="problem" role="alert">{problem}</p>
-    <Button type="submit" weight="main" disabled={busy}>{busy ? t('signin_busy') : t('signin_submit')}</Button>
-    {#await provider then name}
-      {#if name}
-        <Button onclick={leaveForProvider}>{t('signin_provider', { name })}</Button>
-      {:else}
-        <p class="hint">{t('signin_hint')}</p>
-      {/if}
-    {/await}
-  </form>
+      {#await managing(import('../factors/AfterPassword.svelte')) then { default: AfterPassword }}<AfterPassword user={user.trim()} {password} {refusal} />{:catch error}<p role="alert">{inWords(error)}</p>{/await}
+      <Button weight="quiet" onclick={() => ((refusal = null), (password = ''))}>{t('cancel')}</Button>
+    </section>
+  {:else}
+    <form onsubmit={submit}>
+      <header>
+        <Jar size={52} />
+        <h1>{t('product')}</h1>
+      </header>
+      <Field label={t('signin_user')} name="username" autocomplete="username" autocapitalize="none" spellcheck="false" required bind:value={user} />
+      <Field label={t('signin_password')} name="password" type="password" autocomplete="current-password" required bind:value={password} />
+      <p class="problem" role="alert">{problem}</p>
+      <Button type="submit" weight="main" disabled={busy}>{busy ? t('signin_busy') : t('signin_submit')}</Button>
+      {#await provider then name}
+        {#if name}
+          <Button onclick={leaveForProvider}>{t('signin_provider', { name })}</Button>
+        {:else}
+          <p class="hint">{t('signin_hint')}</p>
+        {/if}
+      {/await}
+    </form>
+  {/if}
 </main>
 
 <style>
@@ -63,7 +77,8 @@
     place-items: center;
     padding: var(--gap-4);
   }
-  form {
+  form,
+  section {
     width: min(100%, 23rem);
     display: grid;
     gap: var(--gap-4);

@@ -3,6 +3,7 @@
   import { untrack } from 'svelte'
   import * as admin from '../api/admin'
   import { toasts } from '../app/toasts.svelte'
+  import FactorDemand from '../factors/FactorDemand.svelte'
   import { attempt } from '../folder/actions'
   import Button from '../ui/Button.svelte'
   import Dialog from '../ui/Dialog.svelte'
@@ -47,6 +48,8 @@
     <Button type="submit">{t('password_change')}</Button>
   </ShortForm>
   <p class="note">{t('user_password_ends')}</p>
+  <h3>{t('factor_title')}</h3>
+  <FactorDemand name={user.name} />
   <h3>{t('access_title')}</h3>
   <AccessKeys door={admin.keysOf(user.name)} {buckets} />
   {#if user.name !== 'root'}

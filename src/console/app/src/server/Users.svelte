@@ -2,6 +2,7 @@
 <script lang="ts">
   import * as admin from '../api/admin'
   import { asked } from '../app/asked.svelte'
+  import FactorDemand from '../factors/FactorDemand.svelte'
   import BucketQuota from '../panels/BucketQuota.svelte'
   import DeleteUser from '../panels/DeleteUser.svelte'
   import NewUser from '../panels/NewUser.svelte'
@@ -99,6 +100,7 @@
     </ul>
     {@render more(bucketsFound)}
   </Card>
+  <Card title={t('factor_title')}><FactorDemand /></Card>
 {/if}
 
 {#if adding}<NewUser close={() => (adding = false)} changed={lists.ask} />{/if}

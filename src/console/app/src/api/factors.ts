@@ -1,0 +1,69 @@
+// API calls for second factors, and the browser's part of passkeys.
+import { ApiError, call } from './http'
+import type { Second } from './session'
+
+/** How a user whose password was right can go on, besides with a recovery code. */
+export interface Offer {
+  authenticator: boolean
+  passkey_options: string | null
+}
+
+export interface Factors {
+  required: boolean
+  authenticator: boolean
+  passkeys: { id: string; name: string; origin: string; created: string }[]
+  recovery_codes: number
+}
+
+/** Allows one change. */
+export interface Ticket {
+  ticket: string
+  secret: string
+  uri: string
+  passkey_options: string | null
+  needs_new_password: boolean
+}
+
+export type Change =
+  | { action: 'add_authenticator'; otp: string; new_password?: string }
+  | { action: 'add_passkey'; name: string; passkey: string; new_password?: string }
+  | { action: 'remove_passkey'; id: string }
+  | { action: 'remove_authenticator' | 'new_recovery_codes' }
+
+const OWN = '/account/second_factor'
+export const factors = () => call<Factors>('GET', OWN)
+export const begin = (user: string, password: string, second: Second = {}) => call<Ticket>('POST', `${OWN}/begin`, { user, password, ...second })
+/** Returns new recovery codes, if there are any. */
+export const change = async ({ ticket }: Ticket, change: Change) => (await call<{ recovery_codes: string[] }>('POST', `${OWN}/change`, { ticket, ...change })).recovery_codes
+
+export const offerOf = (error: unknown): Offer | null => (error instanceof ApiError && 'passkey_options' in error.details ? (error.details as unknown as Offer) : null)
+
+/** Without a name, these are about everybody. */
+const ofAdmin = (name?: string) => `/admin/v1${name === undefined ? '' : `/users/${encodeURIComponent(name)}`}/second-factor`
+export const demand = (name?: string) => call<{ required: boolean; authenticator?: boolean; passkeys?: number }>('GET', ofAdmin(name))
+export const setDemand = (name: string | undefined, required: boolean) => call('PATCH', ofAdmin(name), { required })
+export const reset = (name: string) => call('DELETE', ofAdmin(name))
+
+export const knowsPasskeys = location.protocol === 'https:' && 'PublicKeyCredential' in window
+
+// Safari before 18.4 cannot convert these from and to JSON itself.
+const bytes = (text: string) => Uint8Array.from(atob(text.replaceAll('-', '+').replaceAll('_', '/')), (one) => one.charCodeAt(0))
+const text = (data: ArrayBuffer) => btoa(String.fromCharCode(...new Uint8Array(data))).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '')
+const parsed = (options: string) => JSON.parse(options, (key, value) => (key === 'challenge' ? bytes(value) : value))
+const withId = (named: { id: string }) => ({ ...named, id: bytes(named.id) })
+
+export async function createPasskey(options: string): Promise<string> {
+  const given = parsed(options)
+  const publicKey = { ...given, user: withId(given.user), excludeCredentials: given.excludeCredentials.map(withId) }
+  const made = (await navigator.credentials.create({ publicKey })) as PublicKeyCredential
+  const { clientDataJSON, attestationObject } = made.response as AuthenticatorAttestationResponse
+  return JSON.stringify({ rawId: text(made.rawId), response: { clientDataJSON: text(clientDataJSON), attestationObject: text(attestationObject) } })
+}
+
+export async function usePasskey(options: string): Promise<string> {
+  const given = parsed(options)
+  const used = (await navigator.credentials.get({ publicKey: { ...given, allowCredentials: given.allowCredentials.map(withId) } })) as PublicKeyCredential
+  const { clientDataJSON, authenticatorData, signature, userHandle } = used.response as AuthenticatorAssertionResponse
+  const response = { clientDataJSON: text(clientDataJSON), authenticatorData: text(authenticatorData), signature: text(signature), userHandle: userHandle && text(userHandle) }
+  return JSON.stringify({ rawId: text(used.rawId), response })
+}
