@@ -6,6 +6,7 @@
 pub mod cluster;
 pub mod drive;
 pub mod gateway;
+pub mod ldap;
 pub mod node;
 pub mod notifications;
 pub mod observability;
@@ -27,6 +28,7 @@ use std::path::{Path, PathBuf};
 use crate::config::cluster::ClusterConfig;
 use crate::config::drive::DriveConfig;
 use crate::config::gateway::GatewayConfig;
+use crate::config::ldap::LdapConfig;
 use crate::config::node::NodeConfig;
 use crate::config::notifications::NotificationsConfig;
 use crate::config::observability::{AuditConfig, ObservabilityConfig, TracesConfig};
@@ -55,6 +57,7 @@ pub struct Config {
     pub regions: RegionsConfig,
     pub notifications: NotificationsConfig,
     pub oidc: OidcConfig,
+    pub ldap: LdapConfig,
     pub vault: VaultConfig,
     pub observability: ObservabilityConfig,
     pub audit: AuditConfig,
@@ -134,6 +137,7 @@ impl Config {
             self.regions.settings(),
             self.notifications.settings(),
             self.oidc.settings(),
+            self.ldap.settings(),
             self.vault.settings(),
             self.observability.settings(),
             self.audit.settings(),
@@ -164,6 +168,7 @@ impl Config {
             NotificationsConfig::NAME => self.notifications.set(key, text),
             OfficeConfig::NAME => self.office.set(key, text),
             OidcConfig::NAME => self.oidc.set(key, text),
+            LdapConfig::NAME => self.ldap.set(key, text),
             VaultConfig::NAME => self.vault.set(key, text),
             ObservabilityConfig::NAME => self.observability.set(key, text),
             AuditConfig::NAME => self.audit.set(key, text),
@@ -186,6 +191,7 @@ impl Config {
             self.cluster.problems(),
             self.office.problems(),
             self.oidc.problems(),
+            self.ldap.problems(),
             self.vault.problems(),
             self.traces.problems(),
             self.same_address_twice(),

@@ -48,7 +48,7 @@ pub fn markdown() -> String {
     page
 }
 
-fn sections() -> [(&'static str, &'static str); 16] {
+fn sections() -> [(&'static str, &'static str); 17] {
     fn of<S: Section>() -> (&'static str, &'static str) {
         (S::NAME, S::ABOUT)
     }
@@ -65,6 +65,7 @@ fn sections() -> [(&'static str, &'static str); 16] {
         of::<super::RegionsConfig>(),
         of::<super::NotificationsConfig>(),
         of::<super::OidcConfig>(),
+        of::<super::LdapConfig>(),
         of::<super::VaultConfig>(),
         of::<super::ObservabilityConfig>(),
         of::<super::AuditConfig>(),

@@ -1,0 +1,191 @@
+//! Connections: the choice of a server, TLS, binds, and the limit of time on each step.
+//! Invariant: a connection that should have TLS never goes on without it. Referrals are not followed.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use anyhow::ensure;
+use futures::future::BoxFuture;
+use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, LdapError, Scope, SearchOptions, SearchResult, parse_filter};
+use onggi_base::config::ldap::LdapConfig;
+use onggi_base::outside::{client_tls, quoted, read_secret};
+use tokio::task::AbortHandle;
+use tokio::time::error::Elapsed;
+use tokio::time::timeout;
+
+use crate::entry::{Entry, Person};
+use crate::{Error, Result, filter};
+
+// Result codes (RFC 4511, appendix A).
+const SUCCESS: u32 = 0;
+const SIZE_LIMIT_EXCEEDED: u32 = 4;
+const INVALID_CREDENTIALS: u32 = 49;
+const BUSY: u32 = 51;
+const UNAVAILABLE: u32 = 52;
+
+const PASSWORD_BYTES_MAX: usize = 1024;
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct Directory {
+    config: Arc<LdapConfig>,
+    settings: Arc<LdapConnSettings>,
+    /// The server to ask first, so that one that hangs does not delay every sign-in.
+    preferred: Arc<AtomicUsize>,
+}
+
+/// Bound as the account that searches.
+pub struct Connection {
+    pub(crate) directory: Directory,
+    server: usize,
+    ldap: Ldap,
+    driver: AbortHandle,
+}
+
+impl Directory {
+    /// Makes no connection yet.
+    pub fn new(config: &LdapConfig) -> anyhow::Result<Self> {
+        let of_users = filter::anybody(config.filter_of_users());
+        ensure!(parse_filter(of_users).is_ok(), "`ldap.user_filter` must be a filter like `(uid=%s)`");
+        let of_groups = config.filter_of_groups().map(|template| filter::filled(template, "a", "cn=a"));
+        let is_sound = of_groups.is_none_or(|of_groups| parse_filter(of_groups).is_ok());
+        ensure!(is_sound, "`ldap.group_filter` must be a filter like `(member=%d)`");
+        let tls = Arc::new(client_tls(config.ca.as_deref())?);
+        let settings = Arc::new(LdapConnSettings::new().set_config(tls).set_starttls(config.start_tls));
+        Ok(Self { config: Arc::new(config.clone()), settings, preferred: Arc::default() })
+    }
+
+    pub fn config(&self) -> &LdapConfig {
+        &self.config
+    }
+
+    /// Connects to the first server that works.
+    pub fn connect(&self) -> BoxFuture<'_, Result<Connection>> {
+        Box::pin(async move {
+            let (first, count) = (self.preferred.load(Ordering::Relaxed), self.config.servers.len());
+            let mut problems = Vec::new();
+            for tried in 0..count {
+                let server = (first + tried) % count;
+                match self.connect_to(server).await {
+                    Ok(connection) => {
+                        self.preferred.store(server, Ordering::Relaxed);
+                        return Ok(connection);
+                    }
+                    Err(error) => problems.push(format!("{}: {error}", self.config.servers[server].0)),
+                }
+            }
+            Err(Error::Unreachable(problems.join("; ")))
+        })
+    }
+
+    /// `server` is an index into the servers of the settings.
+    pub fn connect_to(&self, server: usize) -> BoxFuture<'_, Result<Connection>> {
+        Box::pin(async move {
+            let settings = LdapConnSettings::clone(&self.settings);
+            let opening = LdapConnAsync::with_settings(settings, &self.config.servers[server].0);
+            let (driven, ldap) = answered(timeout(self.config.timeout, opening).await)?;
+            // If it fails, so do the requests.
+            let driver = tokio::spawn(driven.drive()).abort_handle();
+            let mut connection = Connection { directory: self.clone(), server, ldap, driver };
+            connection.bind_to_search().await?;
+            Ok(connection)
+        })
+    }
+}
+
+impl Connection {
+    /// Asks the server by binding as the person.
+    pub fn is_password<'a>(&'a mut self, person: &'a Person, password: &'a str) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
+            if !can_prove(password) || person.dn.is_empty() {
+                return Ok(false);
+            }
+            let is_right = self.bind(&person.dn, password).await;
+            self.bind_to_search().await?;
+            is_right
+        })
+    }
+
+    async fn bind_to_search(&mut self) -> Result<()> {
+        let config = self.directory.config.clone();
+        let password = match &config.bind_password_file {
+            Some(path) => read_secret(path).await.map_err(Error::Unreachable)?,
+            None => String::new(),
+        };
+        if (config.bind_dn.is_empty() || can_prove(&password)) && self.bind(&config.bind_dn, &password).await? {
+            return Ok(());
+        }
+        Err(Error::Unreachable("`ldap.bind_dn` or the password in `ldap.bind_password_file` is wrong".into()))
+    }
+
+    async fn bind(&mut self, dn: &str, password: &str) -> Result<bool> {
+        let answer = timeout(self.directory.config.timeout, self.ldap.simple_bind(dn, password)).await;
+        let result = answered(answer).map_err(|error| self.give_up(error))?;
+        match result.rc {
+            SUCCESS => Ok(true),
+            INVALID_CREDENTIALS => Ok(false),
+            _ => Err(Error::Unusable(format!("the bind was refused: {}", quoted(&result.to_string())))),
+        }
+    }
+
+    /// Returns all entries below the bases that match, or else at least `enough` of them.
+    pub(crate) async fn search(
+        &mut self,
+        bases: Vec<String>,
+        filter: String,
+        attributes: Vec<String>,
+        enough: usize,
+    ) -> Result<Vec<Entry>> {
+        let (time_max, mut entries) = (self.directory.config.timeout, Vec::<Entry>::new());
+        for base in bases {
+            self.ldap.with_search_options(SearchOptions::new().sizelimit(enough as i32));
+            let searching = self.ldap.search(&base, Scope::Subtree, &filter, attributes.clone());
+            let answer = timeout(time_max, searching).await;
+            let SearchResult(found, result) = answered(answer).map_err(|error| self.give_up(error))?;
+            let why = || format!("the search in {base} failed: {}", quoted(&result.to_string()));
+            match result.rc {
+                SUCCESS => {}
+                SIZE_LIMIT_EXCEEDED if found.len() >= enough => {}
+                BUSY | UNAVAILABLE => return Err(self.give_up(Error::Unreachable(why()))),
+                _ => return Err(Error::Unusable(why())),
+            }
+            for entry in found.into_iter().take(enough) {
+                let entry = Entry::parse(entry).ok_or_else(|| Error::Unusable("an entry is malformed".into()))?;
+                // One base may lie in another.
+                if entries.iter().all(|known| known.dn != entry.dn) {
+                    entries.push(entry);
+                }
+            }
+        }
+        Ok(entries)
+    }
+
+    /// Makes the next connection begin with another server.
+    fn give_up(&self, error: Error) -> Error {
+        self.directory.preferred.store(self.server + 1, Ordering::Relaxed);
+        error
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.driver.abort();
+    }
+}
+
+/// A bind without a password succeeds, as nobody (RFC 4513 §5.1.2). A server in C may end the password at a NUL.
+fn can_prove(password: &str) -> bool {
+    !password.is_empty() && !password.contains('\0') && password.len() <= PASSWORD_BYTES_MAX
+}
+
+fn answered<T>(answer: std::result::Result<ldap3::result::Result<T>, Elapsed>) -> Result<T> {
+    let why = match answer {
+        Ok(Ok(answer)) => return Ok(answer),
+        Ok(Err(LdapError::OpSend { .. } | LdapError::ResultRecv { .. } | LdapError::EndOfStream)) => {
+            "the server has closed the connection".to_owned()
+        }
+        Ok(Err(error)) => quoted(&error.to_string()),
+        Err(_) => "no answer within `ldap.timeout`".to_owned(),
+    };
+    Err(Error::Unreachable(why))
+}

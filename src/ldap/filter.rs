@@ -1,0 +1,39 @@
+//! Search filters (RFC 4515).
+//! Invariant: names and DNs enter a filter only escaped, and nothing enters a DN.
+
+use ldap3::ldap_escape;
+
+/// Replaces `%s` by the name and `%d` by the DN.
+pub fn filled(template: &str, name: &str, dn: &str) -> String {
+    replaced(template, &ldap_escape(name), &ldap_escape(dn))
+}
+
+/// Matches whom the template finds under any name.
+pub fn anybody(template: &str) -> String {
+    replaced(template, "*", "*")
+}
+
+pub fn equal(attribute: &str, value: &[u8]) -> String {
+    let escaped: Vec<String> = value.iter().map(|byte| format!("\\{byte:02x}")).collect();
+    format!("({attribute}={})", escaped.concat())
+}
+
+/// A `%s` or `%d` inside a value stays as it is.
+fn replaced(template: &str, name: &str, dn: &str) -> String {
+    let parts: Vec<String> = template.trim().split("%s").map(|part| part.replace("%d", dn)).collect();
+    let filter = parts.join(name);
+    if filter.starts_with('(') { filter } else { format!("({filter})") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_stay_values() {
+        assert_eq!(filled("uid=%s", "*)(uid=\0\\", ""), r"(uid=\2a\29\28uid=\00\5c)");
+        assert_eq!(filled("(|(a=%s)(b=%d))", "%d", r"cn=Kim\, %s (서울)"), r"(|(a=%d)(b=cn=Kim\5c, %s \28서울\29))");
+        assert_eq!(anybody("(&(uid=%s)(o=a))"), "(&(uid=*)(o=a))");
+        assert_eq!(equal("objectguid", b"\0*\xff"), r"(objectguid=\00\2a\ff)");
+    }
+}

@@ -1,0 +1,111 @@
+//! Searches for people and their groups.
+
+use std::collections::{BTreeSet, HashSet};
+
+use futures::future::BoxFuture;
+use onggi_base::outside::quoted;
+
+use crate::entry::{Person, person_attributes};
+use crate::{Connection, Error, Result, filter};
+
+const NAME_BYTES_MAX: usize = 256;
+/// A token of Active Directory holds about as many.
+const GROUPS_MAX: usize = 1000;
+/// The groups of so many groups are found by one search.
+const MEMBERS_AT_ONCE: usize = 50;
+const GROUP_NAME: &str = "cn";
+/// Asks for no attributes (RFC 4511 §4.5.1.8).
+const NO_ATTRIBUTES: &str = "1.1";
+
+impl Connection {
+    /// Takes the name as people type it.
+    pub fn by_name<'a>(&'a mut self, name: &'a str) -> BoxFuture<'a, Result<Option<Person>>> {
+        Box::pin(async move {
+            let name = name.trim();
+            if name.is_empty() || name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
+                return Ok(None);
+            }
+            let wanted = filter::filled(self.directory.config().filter_of_users(), name, "");
+            self.only_person(wanted).await
+        })
+    }
+
+    /// Finds a person only as long as the filter of users matches them.
+    pub fn by_id<'a>(&'a mut self, id: &'a str) -> BoxFuture<'a, Result<Option<Person>>> {
+        Box::pin(async move {
+            let (attribute, digits) = id.split_once(':').unwrap_or_default();
+            let value = hex::decode(digits).map_err(|_| Error::Unusable(format!("`{id}` is not an id")))?;
+            let anybody = filter::anybody(self.directory.config().filter_of_users());
+            let wanted = format!("(&{}{anybody})", filter::equal(attribute, &value));
+            let found = self.only_person(wanted).await?;
+            // The settings may prefer another attribute by now.
+            Ok(found.map(|mut person| {
+                id.clone_into(&mut person.id);
+                person
+            }))
+        })
+    }
+
+    async fn only_person(&mut self, wanted: String) -> Result<Option<Person>> {
+        let directory = self.directory.clone();
+        let config = directory.config();
+        let mut found = self.search(config.user_bases(), wanted, person_attributes(config), 2).await?;
+        if let [one, other, ..] = found.as_slice() {
+            let (one, other) = (quoted(&one.dn), quoted(&other.dn));
+            return Err(Error::Unusable(format!("`ldap.user_filter` finds both {one} and {other}")));
+        }
+        found.pop().map(|entry| entry.into_person(config)).transpose()
+    }
+
+    /// Returns the names of the person's groups, sorted. Each group is asked about once, so a cycle ends.
+    pub fn groups<'a>(&'a mut self, person: &'a Person) -> BoxFuture<'a, Result<Vec<String>>> {
+        Box::pin(async move {
+            let directory = self.directory.clone();
+            let config = directory.config();
+            let Some(template) = config.filter_of_groups() else { return Ok(Vec::new()) };
+            let mut waiting = vec![filter::filled(template, &person.name, &person.dn)];
+            if let Some(sid) = &person.primary_group {
+                waiting.push(filter::equal("objectSid", sid));
+            }
+            let (mut seen, mut names) = (HashSet::new(), BTreeSet::new());
+            while !waiting.is_empty() {
+                let members = waiting.split_off(waiting.len().saturating_sub(MEMBERS_AT_ONCE));
+                let wanted = format!("(|{})", members.concat());
+                let found = self.search(config.group_bases(), wanted, vec![GROUP_NAME.into()], GROUPS_MAX + 1).await?;
+                for group in found {
+                    if seen.insert(group.dn.clone()) && config.nested_groups {
+                        // With its name, a group would get the groups of a person who has the same name.
+                        waiting.push(filter::filled(template, &group.dn, &group.dn));
+                    }
+                    names.extend(group.text(GROUP_NAME).map(String::from));
+                }
+                if seen.len() > GROUPS_MAX {
+                    let dn = quoted(&person.dn);
+                    return Err(Error::Unusable(format!(
+                        "{dn} is in over {GROUPS_MAX} groups: narrow `ldap.group_base`"
+                    )));
+                }
+            }
+            Ok(names.into_iter().collect())
+        })
+    }
+
+    /// Fails unless the settings find somebody, and groups can be searched.
+    pub fn try_searches(&mut self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let directory = self.directory.clone();
+            let config = directory.config();
+            let anybody = filter::anybody(config.filter_of_users());
+            let found = self.search(config.user_bases(), anybody, vec![NO_ATTRIBUTES.into()], 1).await?;
+            let Some(somebody) = found.first() else {
+                let why = "nobody is found: check `ldap.base`, `ldap.user_filter` and what `ldap.bind_dn` may read";
+                return Err(Error::Unusable(why.into()));
+            };
+            if let Some(template) = config.filter_of_groups() {
+                let wanted = filter::filled(template, &somebody.dn, &somebody.dn);
+                self.search(config.group_bases(), wanted, vec![NO_ATTRIBUTES.into()], 1).await?;
+            }
+            Ok(())
+        })
+    }
+}
