@@ -488,6 +488,7 @@ pub fn check(config: &Config) -> Result<()> {
     let secrets = [
         ("vault.token_file", &config.vault.token_file),
         ("oidc.client_secret_file", &config.oidc.client_secret_file),
+        ("ldap.bind_password_file", &config.ldap.bind_password_file),
         ("audit.token_file", &config.audit.token_file),
         ("traces.token_file", &config.traces.token_file),
     ];

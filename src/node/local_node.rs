@@ -155,6 +155,9 @@ impl StartingNode {
             own.spawn("events of reads", |stop| node.services.read_events.clone().run(webhooks, stop));
             own.spawn("access logs", |stop| node.services.access_logs.clone().run(logs.0, logs.1, stop));
             own.spawn("checks of persons", |stop| node.services.single_sign_on.clone().run(stop));
+            if let Some(ldap) = node.services.ldap.clone() {
+                own.spawn("checks of the directory", |stop| ldap.run(stop));
+            }
             own.spawn("mirror", |stop| mirror.run(stop));
             own.spawn("drives in other regions", |stop| drive_sync.run(stop));
         }

@@ -24,6 +24,7 @@ use onggi_region_api::Endpoints;
 use onggi_s3::S3Options;
 use onggi_s3::auth::AuthOptions;
 use onggi_services::ServiceOptions;
+use onggi_services::accounts::ldap::LdapOptions;
 use onggi_services::accounts::single_sign_on::SingleSignOnOptions;
 use onggi_services::buckets::live_events::LiveEvents;
 use onggi_services::drive::thumbnails::Thumbnails;
@@ -137,6 +138,7 @@ pub fn services(config: &Config, live_events: Arc<LiveEvents>) -> anyhow::Result
     let vault = Vault::new(&config.vault).context("set up `[vault]`")?;
     Ok(ServiceOptions {
         key_service: vault.map(|vault| Arc::new(vault) as _),
+        ldap: LdapOptions::new(&config.ldap).context("set up `[ldap]`")?,
         single_sign_on: SingleSignOnOptions::new(&config.oidc).context("set up `[oidc]`")?,
         live_events,
         lifecycle_day: Some(config.s3.lifecycle_day).filter(|day| *day < Duration::from_millis(DAY_MS)),

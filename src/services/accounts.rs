@@ -12,6 +12,7 @@ mod failures;
 mod grants;
 pub mod handover;
 pub mod identity;
+pub mod ldap;
 mod password;
 mod sign_in;
 pub mod single_sign_on;
@@ -32,6 +33,7 @@ use tokio::sync::Semaphore;
 
 use crate::accounts::factors::{Offer, Seals};
 use crate::accounts::failures::Failures;
+use crate::accounts::ldap::LdapService;
 use crate::accounts::password::PasswordHasher;
 use crate::error::Error;
 use crate::metadata_access::MetadataAccess;
@@ -67,6 +69,7 @@ const TOUCHES_MAX: usize = 16;
 pub struct AccountService {
     metadata: MetadataAccess,
     hasher: PasswordHasher,
+    ldap: Option<LdapService>,
     failures: Arc<Failures>,
     seals: Arc<Seals>,
     recent: Arc<ShortCache<TokenHash, Caller>>,
@@ -86,6 +89,7 @@ impl AccountService {
         Self {
             metadata,
             hasher: PasswordHasher::new(),
+            ldap: None,
             failures: Arc::new(Failures::new(Instant::now())),
             seals: Arc::new(Seals::new(master_key)),
             recent: Arc::default(),

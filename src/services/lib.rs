@@ -37,6 +37,7 @@ use access::admission::PolicyService;
 use accounts::AccountService;
 use accounts::handover::HandoverService;
 use accounts::identity::IdentityService;
+use accounts::ldap::{LdapOptions, LdapService};
 use accounts::single_sign_on::{SingleSignOn, SingleSignOnOptions};
 use accounts::teams::TeamService;
 use buckets::BucketService;
@@ -87,6 +88,8 @@ pub struct Services {
     pub listing: ListingService,
     pub identity: IdentityService,
     pub teams: TeamService,
+    /// `None` without a directory.
+    pub ldap: Option<LdapService>,
     pub handovers: HandoverService,
     pub accounts: AccountService,
     pub cluster: ClusterService,
@@ -102,6 +105,7 @@ pub struct Services {
 #[derive(Clone, Default)]
 pub struct ServiceOptions {
     pub key_service: Option<Arc<dyn KeyService>>,
+    pub ldap: LdapOptions,
     pub single_sign_on: SingleSignOnOptions,
     /// Shared by the nodes of a process.
     pub live_events: Arc<LiveEvents>,
@@ -131,6 +135,8 @@ impl Services {
         let objects = ObjectService::new(metadata.clone(), data.clone(), encryption.clone(), live_events.clone());
         let drive = DriveService::new(metadata.clone(), data.clone(), master_key);
         let accounts = AccountService::new(metadata.clone(), master_key);
+        let ldap = LdapService::new(options.ldap, metadata.clone());
+        let accounts = AccountService::new(metadata.clone()).with_ldap(ldap.clone());
         let identity = IdentityService::new(metadata.clone(), master_key, accounts.clone());
         let policies = PolicyService::new(metadata.clone());
         let buckets = BucketService::new(metadata.clone(), policies.clone(), options.ignores_public_acls);
@@ -159,6 +165,7 @@ impl Services {
             teams: TeamService::new(metadata.clone()),
             accounts,
             identity,
+            ldap,
             rate_limits: RateLimitService::new(metadata.clone()),
             regions: RegionService::new(metadata.clone(), membership.clone()),
             cluster: ClusterService::new(metadata, membership),

@@ -159,6 +159,7 @@ impl Run<'_> {
             identity.set_quota(record.id, bytes).await?;
         }
         if let Some(password) = &user.password
+            && !accounts.is_of_directory(record.id).await?
             && !accounts.is_password_of(record.id, password.clone()).await?
             && self.must(format!("set the password of user {name}"))
         {

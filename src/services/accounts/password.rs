@@ -131,6 +131,7 @@ impl AccountService {
         address: IpAddr,
     ) -> Result<()> {
         let principal = &manage(caller)?.principal;
+        self.require_local_password(principal.user).await?;
         check_password(&principal.name, &new)?;
         let existing = self.prove_again(principal.user, &principal.name, old, second, address).await?;
         let hash = self.hasher.hash(new).await?;
@@ -144,6 +145,7 @@ impl AccountService {
 
     /// Sets a password for an operator. This ends all sign-ins and app passwords of the user.
     pub async fn set_password(&self, user: UserId, name: &str, password: Secret) -> Result<()> {
+        self.require_local_password(user).await?;
         check_password(name, &password)?;
         let hash = self.hasher.hash(password).await?;
         let change = SetPassword { user, hash, ends_app_passwords: true, expected: None };

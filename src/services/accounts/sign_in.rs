@@ -14,6 +14,7 @@ use super::factors::{Purpose, SecondStep};
 use super::token::{Token, TokenKind};
 use super::{ACCESS_TOKEN_LIFE, AccountService, CODE_LIFE, CONSOLE_LIFE, REFRESH_TOKEN_LIFE, SHOWN_CODE_LIFE, ms};
 use crate::accounts::exchange::Challenge;
+use crate::accounts::ldap::Compared;
 use crate::accounts::{AccountError, Result};
 use crate::drive::name::DEVICE;
 use crate::{KeyPair, Secret, fresh};
@@ -211,10 +212,15 @@ impl AccountService {
     /// Returns `None` if the user name or the password is wrong.
     async fn compare(&self, sign_in: &SignIn) -> Result<Option<VerifiedUser>> {
         let account = self.account_by_name(&sign_in.user).await?;
+        let named = account.as_ref().map(|account| account.user.id);
         let known = account.and_then(|account| Some((account.user, account.password?)));
         let hash = known.as_ref().map(|(_, password)| password.hash.clone());
         let is_right = self.hasher.verify(sign_in.password.clone(), hash).await?;
-        Ok(known.filter(|_| is_right).map(|(user, password)| VerifiedUser { user, password }))
+        match Box::pin(self.compare_in_directory(sign_in, named, is_right)).await? {
+            Compared::Local => Ok(known.filter(|_| is_right).map(|(user, password)| VerifiedUser { user, password })),
+            Compared::Wrong => Ok(None),
+            Compared::Right(user) => self.vouched(user).await.map(Some),
+        }
     }
 
     fn audit_sign_in(&self, proven: &VerifiedUser, sign_in: &SignIn, action: &'static str) {

@@ -1,7 +1,7 @@
-//! Persons: users for whom an identity provider vouches (docs/single-sign-on.md).
+//! Persons: users for whom an identity provider or an LDAP directory vouches (docs/single-sign-on.md, docs/ldap.md).
 //! Owns: which user a subject is, and when the provider's word disables or enables it.
 //! Does not own: asking the provider (services).
-//! Cost: `unchecked` is linear in all persons.
+//! Cost: `unchecked` and `of_directory` are linear in all persons.
 //! Invariant: the provider enables only a user that it has disabled itself, and only by a later word.
 
 use std::ops::ControlFlow;
@@ -18,11 +18,14 @@ use crate::outcome::{Outcome, Refusal};
 use crate::region::accounts::raise_revision;
 use crate::view::{MetadataView, record};
 
+/// Begins the subjects of the directory. Those of a provider begin with its URL.
+pub const DIRECTORY: &str = "ldap ";
+
 #[derive(Clone, Debug, PartialEq, Field, Record)]
 #[record("person record")]
 pub struct PersonRecord {
     pub user: UserId,
-    /// The issuer, a space, and its `sub` claim.
+    /// The issuer, a space, and its `sub` claim; or `DIRECTORY` and the id of an entry.
     pub subject: String,
     /// The refresh token with which the provider is asked again, sealed. `None`: it gave none.
     pub sealed_token: Option<Bytes>,
@@ -34,6 +37,13 @@ pub struct PersonRecord {
     pub is_out: bool,
     /// Rises with each new token and each check, so that one node at a time uses a token.
     pub step: u64,
+}
+
+impl PersonRecord {
+    /// Returns the id of the person's entry, if they are from the directory.
+    pub fn directory_id(&self) -> Option<&str> {
+        self.subject.strip_prefix(DIRECTORY)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Field)]
@@ -186,12 +196,37 @@ pub fn person_of(view: &dyn MetadataView, subject: &str) -> Result<Option<Person
     }
 }
 
-/// Returns up to `limit` persons who are in, and about whom nobody has asked since `since_ms`.
+pub fn of_user(view: &dyn MetadataView, user: UserId) -> Result<Option<PersonRecord>> {
+    record(view, &SystemSpace.person(user))
+}
+
+/// Returns all persons of the directory, with their users.
+pub fn of_directory(view: &dyn MetadataView) -> Result<Vec<(PersonRecord, UserRecord)>> {
+    let mut persons = Vec::new();
+    view.scan(SystemSpace.persons().bounds(), &mut |_, value| {
+        persons.push(PersonRecord::from_bytes(value));
+        ControlFlow::Continue(())
+    })?;
+    let mut found = Vec::new();
+    for person in persons {
+        let person = person?;
+        if person.directory_id().is_some()
+            && let Some(user) = record::<UserRecord>(view, &SystemSpace.user(person.user))?
+        {
+            found.push((person, user));
+        }
+    }
+    Ok(found)
+}
+
+/// Returns up to `limit` persons of providers who are in, and about whom nobody has asked since `since_ms`.
 pub fn unchecked(view: &dyn MetadataView, since_ms: u64, limit: usize) -> Result<Vec<PersonRecord>> {
     let mut persons = Vec::new();
     view.scan(SystemSpace.persons().bounds(), &mut |_, value| {
         let person = PersonRecord::from_bytes(value);
-        if !person.as_ref().is_ok_and(|person| person.is_out || person.asked_ms >= since_ms) {
+        let is_skipped =
+            |person: &PersonRecord| person.is_out || person.asked_ms >= since_ms || person.directory_id().is_some();
+        if !person.as_ref().is_ok_and(is_skipped) {
             persons.push(person);
         }
         if persons.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
@@ -273,6 +308,18 @@ mod tests {
             vouch(&mut group, "1", "ann", false, LATER_MS);
             assert!(!is_enabled(&group), "{is_operator_first}");
         }
+    }
+
+    #[test]
+    fn provider_and_directory_check_only_their_own_persons() {
+        let mut group = group();
+        vouch(&mut group, "ldap entryuuid:31", "ann", false, 1);
+        vouch(&mut group, "https://ldap 1", "ben", false, 1);
+        let due = unchecked(&group.records, LATER_MS, 1).unwrap();
+        assert_eq!(due.iter().map(|person| person.user).collect::<Vec<_>>(), [UserId(3)]);
+        let known = of_directory(&group.records).unwrap();
+        let known: Vec<_> = known.iter().map(|(person, user)| (person.directory_id(), user.id)).collect();
+        assert_eq!(known, [(Some("entryuuid:31"), ANN)]);
     }
 
     #[test]

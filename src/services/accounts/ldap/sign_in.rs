@@ -1,0 +1,250 @@
+//! Passwords that the directory checks, for sign-ins and for S3 credentials.
+//! Invariant: a local user's password works without the directory, and reaches it only with `ldap.adopt_users`. The
+//! stored password of a person from the directory opens nothing.
+
+use std::time::Instant;
+
+use onggi_cluster::id::UserId;
+use onggi_cluster::metadata::account::iam::GROUP;
+use onggi_cluster::metadata::account::person::{PersonChange, PersonRecord};
+use onggi_cluster::metadata::account::{SetPassword, UserRecord, query};
+use onggi_cluster::metadata::names::check_user_name;
+use onggi_cluster::metadata::outcome::{Outcome, Refusal};
+use onggi_cluster::metadata::system_change::SystemChange;
+use onggi_storage_engine::format::Level;
+use tokio::time::timeout;
+
+use crate::accounts::identity::IdentityService;
+use crate::accounts::ldap::{LdapService, Profile, Verdict, is_current};
+use crate::accounts::{AccountError, AccountService, Result, SignIn, user_name};
+use crate::{Error, KeyPair};
+
+const NAME_TAKEN: &str = "somebody else has your name here: ask an operator";
+
+pub(in crate::accounts) enum Compared {
+    /// The stored password decides.
+    Local,
+    Wrong,
+    Right(UserRecord),
+}
+
+/// A person whose password was right, for S3 credentials.
+pub struct LdapIdentity {
+    pub user: UserRecord,
+    /// With `ldap.account`: that account, and the stored names of the person's IAM groups in it.
+    pub links: Option<(UserId, Vec<String>)>,
+}
+
+impl AccountService {
+    pub(crate) fn with_ldap(self, ldap: Option<LdapService>) -> Self {
+        Self { ldap, ..self }
+    }
+
+    /// Returns whether the directory has the user's password. Once `[ldap]` is removed, operators can set another.
+    pub async fn is_of_directory(&self, user: UserId) -> Result<bool> {
+        let Some(ldap) = &self.ldap else { return Ok(false) };
+        Ok(ldap.record_of_user(Some(user)).await?.is_some_and(|record| record.directory_id().is_some()))
+    }
+
+    pub(in crate::accounts) async fn require_local_password(&self, user: UserId) -> Result<()> {
+        match self.is_of_directory(user).await? {
+            true => Err(AccountError::PasswordRule("the directory has this password: change it there".into())),
+            false => Ok(()),
+        }
+    }
+
+    /// `named` is the user who has the typed name here, and `is_right_here` whether their stored password was typed.
+    pub(in crate::accounts) async fn compare_in_directory(
+        &self,
+        sign_in: &SignIn,
+        named: Option<UserId>,
+        is_right_here: bool,
+    ) -> Result<Compared> {
+        let Some(ldap) = &self.ldap else { return Ok(Compared::Local) };
+        let record = ldap.record_of_user(named).await?;
+        let id = record.as_ref().and_then(PersonRecord::directory_id);
+        let is_local = named.is_some() && id.is_none();
+        let may_adopt = ldap.config().adopt_users && record.is_none() && named != Some(UserId::ROOT);
+        if is_local && (is_right_here || !may_adopt) {
+            return Ok(Compared::Local);
+        }
+        if !ldap.config().web_sign_in {
+            return Ok(Compared::Wrong);
+        }
+        let profile = match self.bind_as(ldap, sign_in, id).await {
+            // An error would not count as an attempt, although the stored password was tried.
+            Err(_) if is_local => None,
+            profile => profile?,
+        };
+        match profile {
+            Some(profile) => self.admit_person(ldap, &profile).await.map(Compared::Right),
+            None => Ok(Compared::Wrong),
+        }
+    }
+
+    /// Checks a password for `AssumeRoleWithLDAPIdentity`, with the budget of attempts that sign-ins have.
+    pub async fn ldap_identity(&self, identity: &IdentityService, sign_in: &SignIn) -> Result<LdapIdentity> {
+        let proven = Box::pin(self.prove_ldap_identity(identity, sign_in)).await;
+        if let Err(error) = &proven {
+            let (user, address) = (sign_in.user.escape_debug(), sign_in.address);
+            tracing::warn!(target: "onggi::audit", %user, %address, %error, "temporary credentials refused");
+        }
+        proven
+    }
+
+    async fn prove_ldap_identity(&self, identity: &IdentityService, sign_in: &SignIn) -> Result<LdapIdentity> {
+        let ldap = self.ldap.as_ref().ok_or(AccountError::Denied("this server has no LDAP directory"))?;
+        let attempt = self.failures.begin(&sign_in.user, sign_in.address, Instant::now()).map_err(too_many)?;
+        let bound = self.bind_as_named(ldap, sign_in).await;
+        // An error is not a wrong password.
+        if !matches!(bound, Ok(None)) {
+            attempt.succeeded();
+        }
+        let profile = bound?.ok_or(AccountError::WrongPassword)?;
+        let links = match ldap.config().account.as_str() {
+            "" => None,
+            account => Some(links_of(identity, account, &profile).await?),
+        };
+        let user = self.admit_person(ldap, &profile).await?;
+        Ok(LdapIdentity { user, links })
+    }
+
+    async fn bind_as_named(&self, ldap: &LdapService, sign_in: &SignIn) -> Result<Option<Profile>> {
+        let named = self.account_by_name(&sign_in.user).await?.map(|account| account.user.id);
+        let record = ldap.record_of_user(named).await?;
+        let id = record.as_ref().and_then(PersonRecord::directory_id);
+        self.bind_as(ldap, sign_in, id).await
+    }
+
+    /// Returns `None` if the name or the password is wrong. `id` is of the person whose user has the typed name: they
+    /// may have another name in the directory by now.
+    async fn bind_as(&self, ldap: &LdapService, sign_in: &SignIn, id: Option<&str>) -> Result<Option<Profile>> {
+        let _admitted = ldap.admitted.try_acquire().map_err(|_| AccountError::Busy)?;
+        let _running = timeout(ldap.config().timeout, ldap.running.acquire()).await.map_err(|_| AccountError::Busy)?;
+        let mut connection = ldap.directory.connect().await.map_err(unavailable)?;
+        let mut found = None;
+        if let Some(id) = id {
+            found = connection.by_id(id).await.map_err(unavailable)?;
+        }
+        if found.is_none() {
+            found = connection.by_name(&sign_in.user).await.map_err(unavailable)?;
+        }
+        let Some(person) = found else { return Ok(None) };
+        // A directory knows a person by several names and spellings, which must not have a budget each.
+        let attempt = match user_name::is_same(&sign_in.user, &person.name) {
+            true => None,
+            false => Some(self.failures.begin(&person.name, sign_in.address, Instant::now()).map_err(too_many)?),
+        };
+        // No answer counts as a wrong password, because a server may delay only those.
+        let answer = connection.is_password(&person, sign_in.password.expose()).await;
+        if let Err(error) = &answer {
+            tracing::warn!(%error, "the directory has not accepted a password");
+        }
+        if !matches!(answer, Ok(true)) {
+            return Ok(None);
+        }
+        if let Some(attempt) = attempt {
+            attempt.succeeded();
+        }
+        ldap.profile(&mut connection, person).await.map(Some).map_err(unavailable)
+    }
+
+    /// Returns the user of a person whose password was right, who is made the first time.
+    async fn admit_person(&self, ldap: &LdapService, profile: &Profile) -> Result<UserRecord> {
+        let admin = match profile.verdict {
+            Verdict::In { admin } => admin,
+            Verdict::Locked => return Err(AccountError::Disabled),
+            Verdict::NotAllowed => return Err(AccountError::Denied("you are in no group that may use this server")),
+        };
+        let user = match ldap.record_of(profile).await? {
+            Some(record) => {
+                let user = self.account(record.user).await?.ok_or(AccountError::Disabled)?.user;
+                match is_current(&record, &user, admin) {
+                    true => user.id,
+                    false => self.vouch_for(ldap, profile, user.name, admin).await?,
+                }
+            }
+            None => {
+                self.prepare_name(ldap, &profile.person.name).await?;
+                self.vouch_for(ldap, profile, profile.person.name.clone(), admin).await?
+            }
+        };
+        ldap.follow(user, profile).await;
+        let user = self.account(user).await?.map(|account| account.user);
+        user.filter(|user| user.enabled).ok_or(AccountError::Disabled)
+    }
+
+    /// Checks the name of a new person, and ends the password of a user whom they will adopt. The password comes first,
+    /// so that repeating an interrupted sign-in completes it.
+    async fn prepare_name(&self, ldap: &LdapService, name: &str) -> Result<()> {
+        if check_user_name(name).is_err() {
+            return Err(AccountError::Denied("your name in the directory is not a valid user name: ask an operator"));
+        }
+        // Older releases would take the person for one of single sign-on.
+        self.metadata.require_level(Level(3)).await?;
+        let name = name.to_owned();
+        let read = self
+            .metadata
+            .read_system(move |view| Ok((user_name::is_respelling(view, &name)?, query::user_by_name(view, &name)?)));
+        let user = match read.await? {
+            (true, _) => return Err(AccountError::Denied(NAME_TAKEN)),
+            (false, None) => return Ok(()),
+            (false, Some(user)) => user.id,
+        };
+        if !ldap.config().adopt_users || user == UserId::ROOT || ldap.record_of_user(Some(user)).await?.is_some() {
+            return Ok(());
+        }
+        // Other regions get the stored password, and would accept it.
+        let hash = self.hasher.hash(KeyPair::generate().secret).await?;
+        let change = SetPassword { user, hash, ends_app_passwords: false, expected: None };
+        self.commit_system(SystemChange::SetPassword(change)).await.map(drop)
+    }
+
+    async fn vouch_for(
+        &self,
+        ldap: &LdapService,
+        profile: &Profile,
+        name: String,
+        admin: Option<bool>,
+    ) -> Result<UserId> {
+        let change = PersonChange::Vouched {
+            subject: profile.subject(),
+            name,
+            quota_bytes: ldap.config().quota.map(|quota| quota.0),
+            adopts: ldap.config().adopt_users,
+            admin,
+            sealed_token: None,
+            issued_ms: profile.said_ms,
+        };
+        match self.commit_system(SystemChange::ChangePerson(change)).await {
+            Ok(Outcome::UserCreated { user }) => Ok(user),
+            Ok(outcome) => Err(Error::unexpected(outcome).into()),
+            Err(AccountError::Service(Error::Refused(Refusal::UserExists))) => Err(AccountError::Denied(NAME_TAKEN)),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+async fn links_of(identity: &IdentityService, account: &str, profile: &Profile) -> Result<(UserId, Vec<String>)> {
+    let account = match identity.user_by_name(account).await {
+        Err(Error::Refused(_)) => return Err(AccountError::Denied("`ldap.account` names no user")),
+        account => account?.id,
+    };
+    let groups: Vec<String> = profile.groups.iter().map(|group| format!("{GROUP}{group}")).collect();
+    let links = identity.links_with_policies(account, groups).await?;
+    match links.is_empty() {
+        true => Err(AccountError::Denied("none of your groups is an IAM group with a policy")),
+        false => Ok((account, links)),
+    }
+}
+
+fn too_many(retry_after: std::time::Duration) -> AccountError {
+    AccountError::TooManyAttempts { retry_after }
+}
+
+/// The cause is only logged, because the caller is not authenticated.
+fn unavailable(error: onggi_ldap::Error) -> AccountError {
+    tracing::warn!(%error, "cannot ask the directory; see `onggi admin ldap check`");
+    let error = onggi_cluster::Error::new(onggi_cluster::ErrorKind::Unavailable, "the directory cannot be asked");
+    AccountError::Service(error.into())
+}
