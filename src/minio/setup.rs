@@ -29,7 +29,7 @@ pub struct Setup {
     pub is_plain: bool,
     pub hosts: Option<Hosts>,
     pub takeover: Option<Takeover>,
-    /// Tokens of an identity provider may name policies.
+    /// People of an identity provider or a directory may get policies.
     pub has_provider: bool,
 }
 

@@ -3,6 +3,7 @@
 //! Invariant: a directory that MinIO wrote is never served as an empty store.
 
 mod environment;
+mod ldap;
 mod outside;
 mod volumes;
 
@@ -171,6 +172,7 @@ impl Start {
             data_dirs[0]
         );
         setup.has_provider = outside::openid(&mut environment, &mut settings, &mut ignored)?;
+        setup.has_provider |= ldap::translate(&mut environment, &mut settings, &mut ignored)?;
         outside::web_origin(&mut environment, &mut settings, &mut ignored);
         outside::audit(&mut environment, &mut settings, &mut ignored)?;
         let master_key = environment.master_key(&mut setup)?;

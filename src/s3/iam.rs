@@ -27,7 +27,7 @@ use crate::auth::{AuthOptions, Authenticator, SignedRequest, secret_of, session_
 use crate::condition_keys;
 use crate::error::{ErrorCode, S3Error};
 use crate::iam::answers::Content;
-use crate::iam::calls::{Call, Service, WITH_TOKEN};
+use crate::iam::calls::{Call, Service, WITH_LDAP, WITH_TOKEN};
 use crate::reply::{self, APPLICATION_XML, Reply, ReplyBody};
 use crate::request_body::Incoming;
 use crate::router::target::virtual_host_bucket;
@@ -63,7 +63,8 @@ pub fn is_call(request: &http::Request<Incoming>, domains: &[String]) -> bool {
     let is_form = || content_type.to_ascii_lowercase().starts_with(b"application/x-www-form-urlencoded");
     request.method() == Method::POST
         && request.uri().path() == "/"
-        && (is_form() || request.uri().query().is_some_and(|query| query.contains(WITH_TOKEN)))
+        && (is_form()
+            || request.uri().query().is_some_and(|query| query.contains(WITH_TOKEN) || query.contains(WITH_LDAP)))
         && virtual_host_bucket(host_of(request.uri(), request.headers()), domains).is_none()
 }
 
@@ -101,6 +102,9 @@ impl IamApi {
         Ok(if form.get("Action") == Some(WITH_TOKEN) {
             let call = Call::parse(form)?;
             (Some(call.assume_with_token(&self.services, &sender(None)).await?), call)
+        } else if form.get("Action") == Some(WITH_LDAP) {
+            let call = Call::parse(form)?;
+            (Some(call.assume_with_ldap(&self.services, info.source).await?), call)
         } else if head.headers.contains_key(AUTHORIZATION) {
             let caller = self.authenticate(&head, &body).await?;
             access::is_asked_by(&caller.name);

@@ -22,7 +22,7 @@ const OPENID: &str = "MINIO_IDENTITY_OPENID_";
 const AUDIT: &str = "MINIO_AUDIT_WEBHOOK_";
 
 /// Returns the path of a file that exists only in the memory of this process, until it ends.
-fn in_memory(text: &str) -> Result<String> {
+pub fn in_memory(text: &str) -> Result<String> {
     let mut file = File::from(memfd_create("onggi", MemfdFlags::CLOEXEC).context("create a file in memory")?);
     file.write_all(text.as_bytes())?;
     Ok(format!("/proc/self/fd/{}", file.into_raw_fd()))
@@ -42,7 +42,7 @@ pub fn authorities(certs: &Path, settings: &mut Settings, ignored: &mut Vec<Stri
         return Ok(None);
     }
     let file = in_memory(&all)?;
-    for section in ["oidc", "audit", "traces", "vault", "office"] {
+    for section in ["oidc", "ldap", "audit", "traces", "vault", "office"] {
         settings.set("--certs-dir", &format!("{section}.ca"), &file);
     }
     Ok(Some(file.into()))

@@ -11,6 +11,19 @@ const ADDRESSES: [&str; 5] = ["endpoint", "endpoints", "url", "config_url", "ser
 const WEBHOOK: [&str; 4] = ["enable", "endpoint", "auth_token", "client_cert"];
 const OPENID: [&str; 8] =
     ["config_url", "client_id", "client_secret", "claim_name", "claim_prefix", "role_policy", "scopes", "display_name"];
+const LDAP: [&str; 11] = [
+    "server_addr",
+    "srv_record_name",
+    "server_insecure",
+    "server_starttls",
+    "tls_skip_verify",
+    "lookup_bind_dn",
+    "lookup_bind_password",
+    "user_dn_search_base_dn",
+    "user_dn_search_filter",
+    "group_search_base_dn",
+    "group_search_filter",
+];
 
 #[derive(Default)]
 pub struct Config {
@@ -53,6 +66,7 @@ impl Config {
             "api" => &["cors_allow_origin", "root_access"],
             "notify_webhook" | "audit_webhook" if is_in_use => &WEBHOOK,
             "identity_openid" if is_in_use => &OPENID,
+            "identity_ldap" if is_in_use => &LDAP,
             // They protect something, so their variables stop the start.
             "policy_plugin" | "policy_opa" if is_in_use => &["url"],
             "audit_kafka" if is_in_use => &["enable"],

@@ -435,7 +435,8 @@ impl Record {
 }
 
 /// A reader of the log must not be able to repeat the request.
-const SECRETS: [&str; 5] = [
+const SECRETS: [&str; 6] = [
+    "ldappassword",
     "x-amz-signature",
     "signature",
     "x-amz-security-token",

@@ -50,6 +50,7 @@ const CALLS: &[(&str, Service, &[&str])] = &[
         &["RoleArn", "RoleSessionName", "DurationSeconds", "Policy", "ExternalId", "Tags.", "TransitiveTagKeys."],
     ),
     (WITH_TOKEN, Service::Sts, &["RoleArn", "RoleSessionName", "DurationSeconds", "Policy", "WebIdentityToken"]),
+    (WITH_LDAP, Service::Sts, &["DurationSeconds", "Policy", "LDAPUsername", "LDAPPassword"]),
     (
         "CreateRole",
         Service::Iam,
@@ -130,8 +131,9 @@ const CALLS: &[(&str, Service, &[&str])] = &[
     ("GetAccessKeyLastUsed", Service::Iam, &["AccessKeyId"]),
 ];
 
-/// The only call that needs no signature.
+/// The only calls that need no signature.
 pub const WITH_TOKEN: &str = "AssumeRoleWithWebIdentity";
+pub const WITH_LDAP: &str = "AssumeRoleWithLDAPIdentity";
 
 const PAGES: [&str; 2] = ["Marker", "MaxItems"];
 

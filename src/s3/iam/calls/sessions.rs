@@ -2,6 +2,7 @@
 //! Owns: their parameters, and who may assume a role. Does not own: the tokens of identity providers
 //! (`services::accounts::single_sign_on`), what a session may do (`services::accounts::identity`).
 
+use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
 
 use http::StatusCode;
@@ -12,9 +13,10 @@ use onggi_cluster::metadata::object::Pairs;
 use onggi_services::access::admission::RequestSender;
 use onggi_services::access::policy::{Access, Action, AskTarget, Budget, CLAIM};
 use onggi_services::access::trust::Trust;
-use onggi_services::accounts::identity::{SESSION_KEY_PREFIX, SessionParent, SessionRole, SessionTerms};
+use onggi_services::accounts::identity::{SESSION_KEY_PREFIX, SessionClaims, SessionParent, SessionRole, SessionTerms};
 use onggi_services::accounts::single_sign_on::{Refused, WebIdentity};
-use onggi_services::{Error, Principal, Services, account_id, iam_arn, identity_arn, parse_account_id};
+use onggi_services::accounts::{AccountError, SignIn};
+use onggi_services::{Error, Principal, Secret, Services, account_id, iam_arn, identity_arn, parse_account_id};
 use onggi_storage_engine::format::Level;
 
 use crate::condition_keys;
@@ -34,6 +36,8 @@ const EXTERNAL_ID_BYTES: RangeInclusive<usize> = 2..=1224;
 /// No role has a longer one.
 const ARN_CHARACTERS_MAX: usize = 1024;
 const SESSION_TAGS_BYTES_MAX: usize = 1024;
+/// The audit log gets the name of a refused call.
+const LDAP_NAME_BYTES_MAX: usize = 256;
 /// Longer ones would not fit into the headers of requests.
 const SESSION_POLICY_BYTES_MAX: usize = 2048;
 
@@ -130,6 +134,44 @@ impl Call {
         Ok(Content::RoleSession { credentials, arn, id, bearer: Some(bearer) })
     }
 
+    /// MinIO's call. The session ends when the person's user is disabled, also if it acts in another account.
+    pub async fn assume_with_ldap(&self, services: &Services, source: Option<IpAddr>) -> Result<Content> {
+        let mut terms = self.terms(services, SESSION_TOKEN_SECONDS_MAX).await?;
+        let sign_in = SignIn {
+            user: self.name_in_directory()?.to_owned(),
+            password: Secret::new(self.required("LDAPPassword")?),
+            device: String::new(),
+            client: String::new(),
+            // Clients whose address only a proxy knows share one budget of attempts.
+            address: source.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
+        };
+        let person = services.accounts.ldap_identity(&services.identity, &sign_in).await.map_err(of_account)?;
+        let user = person.user;
+        access::is_asked_by(&user.name);
+        terms.role = person.links.map(|(account, links)| SessionRole {
+            account: account.0,
+            name: "ldap".to_owned(),
+            id: "AROALDAP".to_owned(),
+            session: user.name.clone(),
+            links: Some(links),
+        });
+        // Without them, conditions would take the claims of a token for unknown, not for absent.
+        terms.claims = Some(SessionClaims::default());
+        let credentials = services.identity.create_session(SessionParent::User(user.id.0), terms)?;
+        let (user, address) = (user.name, sign_in.address);
+        tracing::info!(target: "onggi::audit", %user, %address, "temporary credentials were issued for a password");
+        Ok(Content::Session(credentials))
+    }
+
+    fn name_in_directory(&self) -> Result<&str> {
+        match self.required("LDAPUsername")? {
+            name if name.len() > LDAP_NAME_BYTES_MAX => {
+                Err(Fault::invalid(format!("LDAPUsername can have {LDAP_NAME_BYTES_MAX} bytes")))
+            }
+            name => Ok(name),
+        }
+    }
+
     fn session_name(&self, default: &'static str) -> Result<&str> {
         if self.required("RoleSessionName").is_ok() { self.name("RoleSessionName", 64) } else { Ok(default) }
     }
@@ -163,6 +205,16 @@ impl Call {
         }
         Ok(SessionTerms { policy, seconds: self.seconds(SESSION_SECONDS, seconds_max)?, ..SessionTerms::default() })
     }
+}
+
+fn of_account(error: AccountError) -> Fault {
+    let (status, code) = match error {
+        AccountError::Service(error) => return error.into(),
+        AccountError::TooManyAttempts { .. } => (StatusCode::TOO_MANY_REQUESTS, "Throttling"),
+        AccountError::Busy => (StatusCode::SERVICE_UNAVAILABLE, "SlowDown"),
+        _ => (StatusCode::FORBIDDEN, "AccessDenied"),
+    };
+    Fault::new(status, code, error.to_string())
 }
 
 fn too_large(message: String) -> Fault {
