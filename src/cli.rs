@@ -9,6 +9,7 @@ mod cluster;
 mod encryption_key;
 mod group;
 mod key;
+mod ldap;
 mod limit;
 mod lost;
 mod master_key;

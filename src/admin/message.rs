@@ -5,6 +5,7 @@ pub mod backup;
 mod cluster;
 pub mod history;
 pub mod hosts;
+pub mod ldap;
 pub mod lost;
 mod rate_limit;
 mod region;

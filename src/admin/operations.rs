@@ -7,6 +7,7 @@ pub(crate) mod groups;
 pub(crate) mod history;
 pub mod hosts;
 pub(crate) mod keys;
+pub(crate) mod ldap;
 pub mod lost;
 pub(crate) mod master_key;
 pub(crate) mod nodes;

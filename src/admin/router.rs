@@ -22,6 +22,7 @@ use crate::message::{Scrub, Status};
 use crate::operations::buckets::{create_bucket, delete_bucket, list_buckets, update_bucket, usage};
 use crate::operations::groups::{list_groups, split_group};
 use crate::operations::keys::{create_key, delete_key, list_keys, update_key};
+use crate::operations::ldap;
 use crate::operations::master_key;
 use crate::operations::nodes::{cluster_status, create_token, list_nodes, list_tokens, revoke_token, update_node};
 use crate::operations::notification_targets::{
@@ -133,6 +134,8 @@ impl AdminApi {
             .route(&path("/restores/{backup_ms}/blobs/{blob}"), put(backup::put_blob))
             .route(&path("/restores/{backup_ms}/packs"), post(backup::put_pack))
             .route(&path("/restores/{backup_ms}/buckets"), post(backup::name_buckets))
+            .route(&path("/ldap"), get(ldap::show))
+            .route(&path("/ldap/check"), post(ldap::check))
             .route(&path("/lost"), get(lost::list))
             .route(&path("/lost/declare"), post(lost::declare))
             .route(&path("/master-key"), get(master_key::state).post(master_key::begin))

@@ -5,6 +5,8 @@ use clap::{Args, Subcommand};
 use crate::cli::{
     apply, bucket, clock, cluster, encryption_key, group, key, limit, lost, master_key, node, notification_target,
     region, scrub, status, team, token, trace, user,
+    apply, bucket, clock, cluster, encryption_key, group, key, ldap, limit, lost, master_key, node,
+    notification_target, region, scrub, status, token, trace, user,
 };
 use onggi_base::config::tls::authority_path;
 use onggi_client::connection::ConnectionArguments;
@@ -30,6 +32,9 @@ enum Noun {
     /// Manage the access keys of users
     #[command(subcommand)]
     Key(key::KeyCommand),
+    /// Test the LDAP directory
+    #[command(subcommand)]
+    Ldap(ldap::LdapCommand),
     /// Manage the named keys that encrypt objects (SSE-KMS)
     #[command(subcommand)]
     EncryptionKey(encryption_key::EncryptionKeyCommand),
@@ -103,6 +108,7 @@ pub async fn run(arguments: AdminArguments) -> anyhow::Result<()> {
         Noun::User(command) => user::run(&client, command, json).await,
         Noun::Team(command) => team::run(&client, command, json).await,
         Noun::Key(command) => key::run(&client, command, json).await,
+        Noun::Ldap(command) => ldap::run(&client, command, json).await,
         Noun::EncryptionKey(command) => encryption_key::run(&client, command, json).await,
         Noun::Bucket(command) => bucket::run(&client, command, json).await,
         Noun::Apply(arguments) => apply::run(&client, arguments, json).await,

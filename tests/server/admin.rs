@@ -166,6 +166,8 @@ const ROUTES: &[(Method, &str)] = &[
     (Method::GET, "/cluster"),
     (Method::GET, "/traffic"),
     (Method::GET, "/usage"),
+    (Method::GET, "/ldap"),
+    (Method::POST, "/ldap/check"),
     (Method::GET, "/lost"),
     (Method::POST, "/lost/declare"),
     (Method::POST, "/clock/confirm"),

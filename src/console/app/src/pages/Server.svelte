@@ -4,6 +4,7 @@
   import { Asked, repeat } from '../app/asked.svelte'
   import { router, type ServerTab } from '../app/route.svelte'
   import Cluster from '../server/Cluster.svelte'
+  import Directory from '../server/Directory.svelte'
   import { safetyOf, troublesOf } from '../server/health'
   import RateLimits from '../server/RateLimits.svelte'
   import Requests from '../server/Requests.svelte'
@@ -50,6 +51,7 @@
       <p>{safetyOf(status.safety)}</p>
     {/if}
     <Users />
+    <Directory />
     <Targets />
     <RateLimits />
   {/if}

@@ -1,0 +1,52 @@
+//! The LDAP directory, as the answering machine reaches it: `GET /ldap`, `POST /ldap/check`
+
+use axum::Json;
+use axum::extract::State;
+use bytes::Bytes;
+use onggi_services::accounts::ldap::{LdapService, Profile, Verdict};
+
+use crate::error::{AdminError, Result};
+use crate::message::ldap::{CheckLdap, CheckedLdap, Ldap, LdapAccess, LdapPerson, LdapServer};
+use crate::operations::wire;
+use crate::router::AdminApi;
+
+pub async fn show(State(api): State<AdminApi>) -> Json<Ldap> {
+    Json(Ldap { servers: api.services.ldap.as_ref().map(urls).unwrap_or_default() })
+}
+
+pub async fn check(State(api): State<AdminApi>, body: Bytes) -> Result<Json<CheckedLdap>> {
+    let CheckLdap { user } = wire::parse(&body)?;
+    let Some(ldap) = &api.services.ldap else {
+        return Err(AdminError::conflict("this server has no directory: set `ldap.servers` (docs/ldap.md)"));
+    };
+    let problems = ldap.try_servers().await;
+    let servers = urls(ldap).into_iter().zip(problems).map(|(url, problem)| LdapServer { url, problem }).collect();
+    let mut checked = CheckedLdap { servers, person: None, problem: None };
+    if let Some(name) = user {
+        match ldap.look_up(&name).await {
+            Ok(Some(profile)) => checked.person = Some(person(&api, ldap, profile).await?),
+            Ok(None) => {}
+            Err(error) => checked.problem = Some(error.to_string()),
+        }
+    }
+    Ok(Json(checked))
+}
+
+fn urls(ldap: &LdapService) -> Vec<String> {
+    ldap.config().servers.iter().map(|url| url.0.clone()).collect()
+}
+
+async fn person(api: &AdminApi, ldap: &LdapService, profile: Profile) -> Result<LdapPerson> {
+    let user = match ldap.user_of(&profile).await? {
+        Some(user) => Some(api.services.identity.user(user).await?.name),
+        None => None,
+    };
+    let access = match profile.verdict {
+        Verdict::In { admin: Some(true) } => LdapAccess::Admin,
+        Verdict::In { .. } => LdapAccess::User,
+        Verdict::Locked => LdapAccess::Locked,
+        Verdict::NotAllowed => LdapAccess::NotAllowed,
+    };
+    let Profile { person, groups, teams, .. } = profile;
+    Ok(LdapPerson { dn: person.dn, name: person.name, mail: person.mail, groups, teams, access, user })
+}
