@@ -1,0 +1,247 @@
+"""Sign-in, teams, lock-outs and S3 credentials against OpenLDAP and Samba, with minio-py as the client of STS."""
+
+import json
+import os
+import socket
+import subprocess
+from contextlib import ExitStack
+from pathlib import Path
+
+import boto3
+import pytest
+import requests
+import urllib3
+from botocore.exceptions import ClientError
+from minio import Minio, S3Error
+from minio.credentials import LdapIdentityProvider
+
+import drive_user
+import minio_hosts
+from ldap_servers import BASE, PASSWORD, Samba, Slapd
+from server import Server
+from test_iam import code_of
+from test_iam_limits import policy
+from test_replication import wait_until
+
+BINARY = Path(os.environ.get("ONGGI_BIN", ""))
+
+
+class Company:
+    """A server that asks the directory about its people every second."""
+
+    def __init__(self, folder: Path, stack: ExitStack, directory, **settings):
+        ldap = {
+            "servers": directory.tls_url, "ca": directory.ca, "base": f"ou=people,{BASE}", "group_base": f"ou=groups,{BASE}",
+            "bind_dn": Slapd.reader, "bind_password_file": directory.password_file, "allowed_groups": "*", "check_interval": "1s",
+        } | settings  # fmt: skip
+        (folder / "onggi").mkdir()
+        self.server = Server.start(BINARY, folder / "onggi", tls=True, settings=[f"ldap.{name}={value}" for name, value in ldap.items()])
+        stack.callback(self.server.stop)
+        self.ca = str(self.server.endpoint.ca_file)
+
+    def admin(self, *command: str, input=None) -> str:
+        return drive_user.administer(BINARY, self.server, *command, input=input)
+
+    def refusal(self, *command: str, input=None) -> str:
+        with pytest.raises(subprocess.CalledProcessError) as failed:
+            self.admin(*command, input=input)
+        return failed.value.stdout + failed.value.stderr
+
+    def users(self) -> dict[str, dict]:
+        return {user["name"]: user for user in json.loads(self.admin("--json", "user", "list"))["users"]}
+
+    def wait_for(self, name: str, **state) -> None:
+        wait_until(f"{name} has {state}", lambda: state.items() <= self.users()[name].items())
+
+    def wait_for_log(self, text: str) -> None:
+        """The second line is from a check that began after the first one had ended."""
+        before = self.server.log.read_text().count(text)
+        wait_until(text, lambda: self.server.log.read_text().count(text) >= before + 2)
+
+    def call(self, method: str, path: str, **more):
+        return requests.request(method, self.server.web + path, verify=self.ca, timeout=60, **more)
+
+    def sign_in(self, name: str, password=PASSWORD):
+        return self.call("POST", "/console/session", json={"user": name, "password": password})
+
+    def bearer(self, name: str) -> dict[str, str]:
+        answer = self.call("POST", "/oauth2/token", data={"grant_type": "password", "username": name, "password": PASSWORD, "device": "d"})
+        return {"Authorization": f"Bearer {answer.json()['access_token']}"}
+
+    def assume(self, name: str, password=PASSWORD) -> int:
+        """As minio-go sends it."""
+        form = {"Action": "AssumeRoleWithLDAPIdentity", "Version": "2011-06-15", "LDAPUsername": name, "LDAPPassword": password}
+        return requests.post(self.server.endpoint.url, data=form, verify=self.ca, timeout=60).status_code
+
+    def minio(self, name: str, **more) -> Minio:
+        pool = urllib3.PoolManager(ca_certs=self.ca)
+        credentials = LdapIdentityProvider(self.server.endpoint.url, name, PASSWORD, http_client=pool, **more)
+        return Minio(endpoint=self.server.endpoint.host, credentials=credentials, http_client=pool, region="us-east-1")
+
+
+@pytest.fixture
+def stack():
+    with ExitStack() as stack:
+        yield stack
+
+
+@pytest.fixture
+def slapd(tmp_path, stack):
+    slapd = Slapd(tmp_path)
+    stack.callback(slapd.stop)
+    slapd.found()
+    return slapd
+
+
+def test_the_directory_decides_who_gets_in(tmp_path, stack, slapd):
+    ana, ben, _, dan, root = (slapd.hire(name) for name in ["ana", "ben", "cho", "dan", "root"])
+    potters = slapd.group("potters", ana)
+    slapd.change(potters, "add", "member", slapd.group("staff", potters, ben, dan, root))
+    ops = slapd.add(f"cn=ops,ou=groups,{BASE}", objectClass="posixGroup", gidNumber=7, memberUid=["ben", "potters"])
+    # The first server takes connections, and never answers.
+    silent = f"ldap://127.0.0.1:{stack.enter_context(socket.create_server(('127.0.0.1', 0))).getsockname()[1]}"
+    groups = {"allowed_groups": "Staff", "admin_groups": "ops", "team_groups": "pot*"}
+    by_mail = "(&(objectClass=person)(|(uid=%s)(mail=%s)))"
+    company = Company(tmp_path, stack, slapd, servers=f"{silent},{slapd.url}", timeout="3s", user_filter=by_mail, **groups)
+    company.admin("user", "create", "dan", "--password-stdin", input=drive_user.PASSWORD)
+
+    assert [company.sign_in(name).status_code for name in ["ANA", "ben"]] == [200, 200]
+    assert [company.users()[name]["admin"] for name in ["ana", "ben"]] == [False, True]
+    teams = company.admin("team", "list")
+    assert "potters" in teams and "staff" not in teams
+    for name, password in [("ana", "wrong"), ("ana", ""), ("ana", "\0"), ("an*", PASSWORD), ("x)(uid=ana", PASSWORD), (ana, PASSWORD)]:
+        assert company.sign_in(name, password).status_code == 401, (name, password)
+    assert company.sign_in("cho").status_code == company.assume("cho") == 403
+    for local in ["dan", "root"]:
+        assert [company.sign_in(local).status_code, company.sign_in(f"{local}@kiln.test").status_code, company.assume(local)] == [401, 403, 403]
+    assert company.assume("dan", drive_user.PASSWORD) == 403
+    assert sorted(company.users()) == ["ana", "ben", "dan", "root"]
+    assert "change it there" in company.refusal("user", "set-password", "ana", "--password-stdin", input=drive_user.PASSWORD)
+    told = company.refusal("ldap", "check", "ana")
+    assert all(part in told for part in [f"{silent}: no answer", f"{slapd.url}: works", "potters, staff", "ana@kiln.test"]), told
+
+    company.minio("ana").make_bucket(bucket_name="of-ana")
+    with pytest.raises(Exception, match="AccessDenied"):
+        company.minio("ana", policy=policy({"Effect": "Allow", "Action": "s3:GetObject", "Resource": "*"})).remove_bucket(bucket_name="of-ana")
+    slapd.change(ops, "delete", "memberUid", "ben")
+    company.wait_for("ben", admin=False)
+    slapd.change(ana, "replace", "uid", "anna")
+    assert [company.sign_in(name).status_code for name in ["anna", "ana"]] == [200, 200] and "anna" not in company.users()
+
+    # All names of a person share one budget, at both doors.
+    wait_until("the attempts are used up", lambda: company.assume("ben@kiln.test", "wrong") == 429)
+    assert company.sign_in("ben").status_code == company.assume("ben") == 429
+    assert "pass+word" not in company.server.log.read_text() and "LDAPPassword" not in company.server.log.read_text()
+
+
+def test_who_leaves_is_locked_out_but_a_fault_locks_nobody_out(tmp_path, stack, slapd):
+    ana, ben, cho = (slapd.hire(name) for name in ["ana", "ben", "cho"])
+    staff = slapd.group("staff", ana, ben, cho)
+    company = Company(tmp_path, stack, slapd, allowed_groups="staff", adopt_users="true")
+    for local in ["cho", "eve"]:
+        company.admin("user", "create", local, "--password-stdin", input=drive_user.PASSWORD)
+    number = company.users()["cho"]["id"]
+    attempts = [("cho", drive_user.PASSWORD), ("cho", PASSWORD), ("cho", drive_user.PASSWORD), ("ben", PASSWORD)]
+    assert [company.sign_in(*attempt).status_code for attempt in attempts] == [200, 200, 401, 200]
+    assert company.users()["cho"]["id"] == number
+
+    bearer, session, s3 = company.bearer("ana"), company.minio("ana"), drive_user.s3_of(BINARY, company.server, "ana")
+    app_password = company.call("POST", "/account/app_passwords", headers=bearer, json={"name": "phone"}).json()["password"]
+
+    def doors() -> list[int]:
+        token = company.call("GET", "/account/sessions", headers=bearer)
+        return [token.status_code, company.call("PROPFIND", "/remote.php/webdav/", auth=("ana", app_password), headers={"Depth": "0"}).status_code]
+
+    assert doors() == [200, 207] and session.list_buckets() is not None and s3.list_buckets()
+    slapd.change(ana, "add", "pwdAccountLockedTime", "000001010000Z")
+    wait_until("ana is locked out", lambda: doors() == [401, 401])
+    wait_until("her key is refused", lambda: fails(s3.list_buckets))
+    assert fails(session.list_buckets) and not company.sign_in("ana").ok and company.assume("ana") == 403
+    slapd.change(ana, "delete", "pwdAccountLockedTime")
+    wait_until("ana is back, without her sign-ins", lambda: doors() == [401, 207])
+
+    def enabled() -> list[bool]:
+        return [company.users()[name]["enabled"] for name in ["ana", "ben", "cho"]]
+
+    slapd.tool("ldapmodrdn", "-r", staff, "cn=crew")
+    company.wait_for_log("too many people are missing")
+    assert enabled() == [True] * 3
+    slapd.tool("ldapmodrdn", "-r", staff.replace("staff", "crew"), "cn=staff")
+    slapd.stop()
+    company.wait_for_log("cannot ask the directory about")
+    assert enabled() == [True] * 3
+    assert [company.sign_in("ana").status_code, company.assume("ana"), company.sign_in("eve", drive_user.PASSWORD).status_code] == [503, 503, 200]
+    wait_until("guesses still count", lambda: company.sign_in("eve", "wrong").status_code == 429)
+    slapd.start()
+
+    slapd.tool("ldapdelete", ben)
+    slapd.hire("ben")
+    company.wait_for("ben", enabled=False)
+    assert "somebody else has your name" in company.sign_in("ben").text
+    slapd.change(staff, "delete", "member", cho)
+    company.wait_for("cho", enabled=False)
+    assert enabled() == [True, False, False]
+
+
+def fails(call) -> bool:
+    try:
+        call()
+    except (ClientError, S3Error) as error:
+        assert "AccessDenied" in str(error) or "InvalidAccessKeyId" in str(error), error
+        return True
+    return False
+
+
+def test_an_unknown_certificate_gets_no_password(tmp_path, stack, slapd):
+    slapd.hire("ana")
+    company = Company(tmp_path, stack, slapd, servers=f"{slapd.url},{slapd.tls_url}", ca="")
+    assert company.sign_in("ana").status_code == 503
+    assert company.refusal("ldap", "check").count("UnknownIssuer") == 2
+
+
+def test_minios_variables_give_only_the_policies_of_groups(hosts, slapd):
+    slapd.group("readers", slapd.hire("ana"))
+    slapd.hire("ben")
+    variables = {
+        "SERVER_ADDR": slapd.url.removeprefix("ldap://"), "SERVER_INSECURE": "on", "LOOKUP_BIND_DN": slapd.reader,
+        "LOOKUP_BIND_PASSWORD": PASSWORD, "USER_DN_SEARCH_BASE_DN": f"ou=former,{BASE};ou=people,{BASE}",
+        "USER_DN_SEARCH_FILTER": "(uid=%s)", "GROUP_SEARCH_BASE_DN": BASE, "GROUP_SEARCH_FILTER": "(&(objectclass=groupOfNames)(member=%d))",
+    }  # fmt: skip
+    hosts.start(0, listed=1, **{f"MINIO_IDENTITY_LDAP_{name}": value for name, value in variables.items()})
+    hosts.wait(lambda: hosts.health(0) == 200)
+    hosts.s3(0).create_bucket(Bucket="kept")
+    hosts.s3(0).put_object(Bucket="kept", Key="a", Body=b"a")
+    iam = boto3.Session(minio_hosts.USER, minio_hosts.PASSWORD, region_name="us-east-1").client("iam", endpoint_url=hosts.url(0))
+    iam.create_group(GroupName="readers")
+    iam.attach_group_policy(GroupName="readers", PolicyArn="arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess")
+
+    keys = LdapIdentityProvider(hosts.url(0), "ana", PASSWORD).retrieve()
+    s3 = boto3.Session(keys.access_key, keys.secret_key, keys.session_token, region_name="us-east-1").client("s3", endpoint_url=hosts.url(0))
+    assert s3.get_object(Bucket="kept", Key="a")["Body"].read() == b"a"
+    assert code_of(s3.delete_object, Bucket="kept", Key="a") == code_of(s3.create_bucket, Bucket="own") == "AccessDenied"
+    with pytest.raises(ValueError, match="403"):
+        LdapIdentityProvider(hosts.url(0), "ben", PASSWORD).retrieve()
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="NOT TESTED: Active Directory (Samba needs root)")
+def test_active_directory(tmp_path, stack):
+    samba = Samba(tmp_path)
+    stack.callback(samba.stop)
+    samba.start()
+    ana, ben, cho = (samba.hire(name) for name in ["ana", "ben", "cho"])
+    samba.group("ops", samba.group("potters", ana))
+    groups = {"allowed_groups": "Domain Users", "admin_groups": "ops"}
+    company = Company(tmp_path, stack, samba, servers=samba.url, bind_dn=samba.hire("reader"), base=BASE, group_base="", **groups)
+    assert [company.sign_in(name).status_code for name in ["ana@kiln.test", "BEN", "cho"]] == [200] * 3
+    assert [company.sign_in("ana", password).status_code for password in ["", "wrong"]] == [401, 401]
+    assert [company.users()[name]["admin"] for name in ["ana", "ben"]] == [True, False]
+    assert "works" in company.admin("ldap", "check", "ana")
+
+    samba.tool("ldapmodrdn", "-r", ana, "CN=Anna")
+    samba.change(ben, "replace", "userAccountControl", 514)
+    samba.change(cho, "replace", "accountExpires", 126444736000000000)
+    company.wait_for("ben", enabled=False)
+    company.wait_for("cho", enabled=False)
+    assert company.users()["ana"]["enabled"] and "disabled or has expired" in company.refusal("ldap", "check", "ben")
+    samba.tool("ldapdelete", f"CN=Anna,CN=Users,{BASE}")
+    company.wait_for("ana", enabled=False)
