@@ -145,6 +145,7 @@ fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decisio
         SystemChange::ReplaceKey { key, rights, expires_ms } => {
             account::iam::replace_key(draft, key, rights.clone(), *expires_ms)
         }
+        SystemChange::ChangeMail(change) => crate::mail::apply::change(draft, change),
         SystemChange::SetMasterKeys(record) => crate::master_keys::set(draft, record),
         SystemChange::ChangeNamedKey { name, change } => named_key::change(draft, name, change),
         SystemChange::SetRateLimit(limit) => crate::rate_limit::set(draft, limit),

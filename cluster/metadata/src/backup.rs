@@ -116,6 +116,7 @@ pub fn kept(key: &SystemKey) -> Kept {
         | SystemKey::Person(_)
         | SystemKey::SpreadKeys(_)
         | SystemKey::UserRate(_)
+        | SystemKey::Contact(_)
         | SystemKey::BucketRate { .. }
         | SystemKey::Subject { .. } => Kept::Always,
         SystemKey::AccessKey { .. }
@@ -133,6 +134,11 @@ pub fn kept(key: &SystemKey) -> Kept {
         | SystemKey::LifecycleBucket { .. }
         | SystemKey::NotifiedUser(_)
         | SystemKey::DroppedBucket { .. } => Kept::Derived,
+        // A restore must neither send mail again nor bring back a link that was used.
+        SystemKey::MailLink { .. }
+        | SystemKey::QueuedMail { .. }
+        | SystemKey::MailBudget { .. }
+        | SystemKey::MailState => Kept::Never,
         SystemKey::PartitionMap
         | SystemKey::Node(_)
         | SystemKey::NodeDisk(_)

@@ -23,6 +23,7 @@ use crate::tree::Author;
 use crate::tree::command::TreeChange;
 use crate::view::{MetadataView, Visit};
 
+mod mail;
 mod objects;
 mod queries;
 mod system;
@@ -249,11 +250,13 @@ impl Bed {
 fn measure_all(size: usize) -> Bed {
     let mut bed = Bed::new(size);
     system::fill(&mut bed);
+    mail::fill(&mut bed);
     trees::fill(&mut bed);
     objects::fill(&mut bed);
     queries::measure(&mut bed);
     trees::measure(&mut bed);
     objects::measure(&mut bed);
+    mail::measure(&mut bed);
     system::measure(&mut bed);
     bed
 }

@@ -19,6 +19,7 @@ pub mod id;
 pub mod key;
 pub mod lifecycle;
 pub mod limits;
+pub mod mail;
 pub mod master_keys;
 pub mod membership;
 pub mod named_key;

@@ -236,6 +236,15 @@ static TABLE: &[Row] = &[
             "Refused.problem",
         ],
     ),
+    row("the mail address", 254, &["SetMailAddress.address", "InviteUser.address", "SendMailLink.address"]),
+    row("the user name", characters(USER_NAME_CHARACTERS), &["InviteUser.name", "MailNote.by"]),
+    row("the mail", 8 << 10, &["InviteUser.sealed", "SendMailLink.sealed", "MailNote.sealed", "AlarmNews.sealed"]),
+    row("the name of the alarm", characters(255), &["AlarmNews.name"]),
+    row(
+        "the problem",
+        FOREIGN_PROBLEM_BYTES,
+        &["MailResult.Deferred", "MailResult.Refused", "ReportMailProblem.problem"],
+    ),
     // A hundred users, each with a reason.
     row("the list of users that were left out", 256 << 10, &["AccountsReport.left_out"]),
     row(

@@ -150,6 +150,8 @@ refusals! {
     107 => StaleAccounts ("the region has already sent newer data about its users"),
     108 => StaleTwins ("another node has synced the two drives in the meantime"),
     110 => NoSuchNotificationTarget ("there is no such target; `onggi admin notification-target list` shows them"),
+    215 => NoSuchMailLink ("the link has expired, or was used or replaced"),
+    216 => TooManyMails { wait_ms: u64 } ("too many mails were asked for; try again in {wait_ms} ms"),
     120 => VersionLocked ("the version is protected by a retention period or legal hold"),
     121 => NoObjectLock ("the bucket does not have Object Lock"),
     122 => LockNeedsVersioning ("Object Lock requires versioning"),

@@ -11,6 +11,7 @@ use crate::account::{AccessKeyRecord, SetPassword};
 use crate::backup::RestoreCluster;
 use crate::field::Field;
 use crate::id::{BucketId, GroupId, HostId, NodeId, OwnerKey, RequestId, TokenId, UserId, VolumeId};
+use crate::mail::MailChange;
 use crate::master_keys::MasterKeysRecord;
 use crate::membership::disk_kind::DiskKindRecord;
 use crate::membership::partition_map::PartitionMap;
@@ -199,6 +200,9 @@ pub enum SystemChange {
     /// Needs format level 3. A record without rates removes the limit.
     #[tag(110)]
     SetRateLimit(RateLimitRecord),
+    /// Needs format level 3.
+    #[tag(170)]
+    ChangeMail(MailChange),
     #[tag(92)]
     ChangeNamedKey { name: String, change: KeyChange },
     #[tag(93)]

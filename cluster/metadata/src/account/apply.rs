@@ -89,6 +89,7 @@ pub(crate) fn delete_user(draft: &mut Draft<'_>, user: UserId) -> Decision<Outco
     draft.delete_if_present(SystemSpace.factors(user))?;
     draft.delete(SystemSpace.user_home(user));
     draft.delete(SystemSpace.user_rate(user));
+    crate::mail::apply::delete_user(draft, user)?;
     // Events that still wait are found by the user's keys.
     if !draft.exists(&SystemSpace.notified_user(user))? {
         draft.delete_if_present(SystemSpace.spread_keys(user))?;

@@ -9,6 +9,7 @@ use crate::account::iam::{self, ListIdentities, Term};
 use crate::account::{self, UserRecord, person, team};
 use crate::id::{EntryId, GrantId, LinkId, NodeId, TokenId, VolumeId};
 use crate::key::{BucketSpace, SystemSpace};
+use crate::mail::{MailKind, query as mails};
 use crate::object::Content;
 use crate::object::command::VersionSelector;
 use crate::object::query::{ListObjects, ListVersions};
@@ -36,6 +37,7 @@ pub(super) fn measure(bed: &mut Bed) {
     of_accounts(bed);
     of_teams(bed);
     of_cluster(bed);
+    of_mail(bed);
     of_buckets(bed);
     of_trees(bed);
 }
@@ -145,6 +147,21 @@ fn of_cluster(bed: &mut Bed) {
         spread::buckets(view, UserId::ROOT, "", None);
         spread::keys_in(view, spread::window(owner()));
         bucket::quota::bytes_in(view, owner(), spread::window(owner()));
+    }
+}
+
+fn of_mail(bed: &mut Bed) {
+    let ann = mails::recipient(&bed.disk, ANN).unwrap().unwrap();
+    measure! { bed, view, FLAT:
+        mails::recipient(view, ANN);
+        mails::mail_link(view, &ann, MailKind::Address);
+        mails::usable_link(view, &ann, &[0; 32], 0);
+        mails::queued_mail(view, ANN, MailKind::Shares);
+        mails::mail_state(view);
+    }
+    measure! { bed, view, LINEAR:
+        mails::alarm_recipients(view);
+        mails::backlog(view, u64::MAX, PAGE);
     }
 }
 

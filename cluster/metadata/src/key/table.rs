@@ -332,6 +332,16 @@ keys! {
         0x38 user_rate = UserRate(UserId), user_rates();
         0x39 key_rate = KeyRate { access_key: String }, key_rates();
         0x3A bucket_rate = BucketRate { name: String }, bucket_rates();
+        /// `ContactRecord`
+        0x90 contact = Contact(UserId);
+        /// `MailLinkRecord`. Here and below, `kind` is the tag of a `MailKind`.
+        0x91 mail_link = MailLink { user: UserId, kind: u16 };
+        /// `QueuedMailRecord`
+        0x92 queued_mail = QueuedMail { user: UserId, kind: u16 }, queued_mails();
+        /// `MailBudgetRecord`
+        0x93 mail_budget = MailBudget { user: UserId, kind: u16 };
+        /// `MailStateRecord`
+        0x94 mail_state = MailState;
         /// `LimitedKeyRecord`
         0x1F limited_key = LimitedKey { access_key: String };
         0x20 user_limited_key = UserLimitedKey { user: UserId, access_key: String },

@@ -1,0 +1,206 @@
+//! Mail: people's addresses, the links that are mailed to them, and the outbox (docs/internals/mail.md).
+//! Owns: the records and commands, all of the system group and of format level 3.
+//! Does not own: the words of a mail, and sending it (services).
+//! Invariant: a user has one link and one queued mail of each kind at most. Only the hash of a token is readable.
+
+pub(crate) mod apply;
+mod outbox;
+pub mod query;
+
+use bytes::Bytes;
+
+use crate::account::{PasswordHash, TokenHash};
+use crate::field::{Field, Record, Variants};
+use crate::id::UserId;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Field)]
+pub enum MailKind {
+    #[tag(0)]
+    Invitation,
+    /// A forgotten password.
+    #[tag(1)]
+    Password,
+    /// The confirmation of a new address.
+    #[tag(2)]
+    Address,
+    #[tag(3)]
+    Shares,
+    #[tag(4)]
+    Uploads,
+    #[tag(5)]
+    Mentions,
+    #[tag(6)]
+    Alarms,
+}
+
+impl MailKind {
+    /// The kinds whose mail has a secret link.
+    pub const LINKS: [Self; 3] = [Self::Invitation, Self::Password, Self::Address];
+    /// The kinds that people can turn off.
+    pub const NOTICES: [Self; 4] = [Self::Shares, Self::Uploads, Self::Mentions, Self::Alarms];
+
+    pub fn is_link(self) -> bool {
+        Self::LINKS.contains(&self)
+    }
+
+    /// Its part of a key.
+    fn number(self) -> u16 {
+        Variants::tag(&self).into()
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
+pub enum MailLanguage {
+    #[default]
+    #[tag(0)]
+    English,
+    #[tag(1)]
+    Korean,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Field, Record)]
+#[record("contact record")]
+pub struct ContactRecord {
+    pub address: Option<String>,
+    /// The address is from an identity provider or a directory, so the person cannot change it.
+    pub is_managed: bool,
+    /// The user was created by an invitation, which can be replaced until there is a password.
+    pub is_invited: bool,
+    pub language: MailLanguage,
+    pub muted: Vec<MailKind>,
+}
+
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("mail link record")]
+pub struct MailLinkRecord {
+    pub token: TokenHash,
+    /// Where it is sent.
+    pub address: String,
+    /// It is valid while the password record has this number. `None`: while there is no password.
+    pub sign_ins: Option<u64>,
+    pub expires_ms: u64,
+}
+
+/// One event that a mail tells of.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct MailNote {
+    /// Who caused it, so that nobody crowds out the notes of others. Empty for the server itself.
+    pub by: String,
+    pub sealed: Bytes,
+}
+
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("queued mail record")]
+pub struct QueuedMailRecord {
+    pub to: UserId,
+    pub kind: MailKind,
+    /// Changes whenever notes are taken out, so that a late or repeated `SettleMail` does nothing.
+    pub number: u64,
+    /// Oldest first.
+    pub notes: Vec<MailNote>,
+    /// Events that did not fit, and are only counted.
+    pub more: u64,
+    /// When the first attempt was due, and when the next one is.
+    pub first_due_ms: u64,
+    pub due_ms: u64,
+    /// How often the server has deferred it, and its last reason.
+    pub deferrals: u32,
+    pub problem: Option<String>,
+}
+
+/// A token bucket for the mail of one kind to one user.
+#[derive(Clone, Debug, Default, PartialEq, Field, Record)]
+#[record("mail budget record")]
+pub struct MailBudgetRecord {
+    pub full_at_ms: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Field, Record)]
+#[record("mail state record")]
+pub struct MailStateRecord {
+    pub sent: u64,
+    pub refused: u64,
+    /// The latest ones, oldest first.
+    pub refusals: Vec<RefusedMail>,
+    /// Why the server takes no mail at all.
+    pub problem: Option<String>,
+    /// Host and name of the alarms that were announced as raised.
+    pub alarms: Vec<(u64, String)>,
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct RefusedMail {
+    pub to: UserId,
+    pub time_ms: u64,
+    pub problem: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub enum MailResult {
+    #[tag(0)]
+    Sent,
+    /// The user no longer gets this mail, or its link has ended.
+    #[tag(1)]
+    Obsolete,
+    #[tag(2)]
+    Deferred(String),
+    #[tag(3)]
+    Refused(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub struct AlarmNews {
+    pub host: u64,
+    pub name: String,
+    pub is_raised: bool,
+    /// `None`: the admins have been told already.
+    pub sealed: Option<Bytes>,
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub enum MailChange {
+    /// Another address ends the user's links.
+    #[tag(0)]
+    SetMailAddress { user: UserId, address: Option<String>, is_managed: bool },
+    /// `None` keeps a choice.
+    #[tag(1)]
+    ChooseMail { user: UserId, language: Option<MailLanguage>, muted: Option<Vec<MailKind>> },
+    /// Creates the user, or replaces an invitation that was not accepted. Without `sealed`, nothing is mailed.
+    #[tag(2)]
+    InviteUser {
+        name: String,
+        admin: bool,
+        quota_bytes: Option<u64>,
+        address: String,
+        language: MailLanguage,
+        token: TokenHash,
+        sealed: Option<Bytes>,
+    },
+    /// For a forgotten password or a new address. Refused unless the password record has `sign_ins`.
+    #[tag(3)]
+    SendMailLink {
+        user: UserId,
+        kind: MailKind,
+        address: String,
+        sign_ins: Option<u64>,
+        token: TokenHash,
+        sealed: Bytes,
+    },
+    /// Sets the password or the address, and ends the link.
+    #[tag(4)]
+    UseMailLink { user: UserId, token: TokenHash, password: Option<PasswordHash> },
+    /// Does nothing if the user does not get this kind.
+    #[tag(5)]
+    QueueNote { to: UserId, kind: MailKind, note: MailNote },
+    /// Ends an attempt with a mail that had so many `notes`, and `more`. Events that came meanwhile stay.
+    #[tag(6)]
+    SettleMail { to: UserId, kind: MailKind, number: u64, notes: u32, more: u64, result: MailResult },
+    #[tag(7)]
+    ReportMailProblem { problem: String },
+    /// Tells all admins of those that are not on record yet.
+    #[tag(8)]
+    AnnounceAlarms { news: Vec<AlarmNews> },
+}
+
+#[cfg(test)]
+mod mail_test;

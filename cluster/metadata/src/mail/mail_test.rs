@@ -1,0 +1,173 @@
+use bytes::Bytes;
+use onggi_storage_engine::format::Level;
+
+use super::{AlarmNews, MailChange, MailKind, MailLanguage, MailNote, MailResult, QueuedMailRecord, query};
+use crate::account::person::PersonChange;
+use crate::account::{PasswordHash, SetPassword};
+use crate::id::UserId;
+use crate::outcome::{Outcome, Refusal};
+use crate::system_change::SystemChange;
+use crate::test_group::TestGroup;
+use crate::testing::initialization;
+
+const ANN: UserId = UserId(2);
+const HOUR_MS: u64 = 3_600_000;
+const ADDRESS: &str = "ann@example.com";
+
+fn commit(group: &mut TestGroup, change: MailChange) -> Outcome {
+    group.commit_system(SystemChange::ChangeMail(change))
+}
+
+fn invite(name: &str) -> MailChange {
+    let (name, address, language) = (name.to_owned(), ADDRESS.to_owned(), MailLanguage::English);
+    MailChange::InviteUser { name, admin: false, quota_bytes: None, address, language, token: [0; 32], sealed: None }
+}
+
+fn hash() -> PasswordHash {
+    PasswordHash { phc: "hash".to_owned() }
+}
+
+fn opens(group: &mut TestGroup, token: u8) -> bool {
+    commit(group, MailChange::UseMailLink { user: ANN, token: [token; 32], password: Some(hash()) }) == Outcome::Done
+}
+
+fn set_address(group: &mut TestGroup, user: UserId, address: &str) {
+    commit(group, MailChange::SetMailAddress { user, address: Some(address.to_owned()), is_managed: false });
+}
+
+/// Ann has accepted her invitation.
+fn group() -> TestGroup {
+    let mut group = TestGroup::new();
+    group.level = Level::NEWEST;
+    group.commit_system(initialization());
+    assert_eq!(commit(&mut group, invite("ann")), Outcome::UserCreated { user: ANN });
+    assert!(opens(&mut group, 0));
+    group
+}
+
+fn forget(group: &mut TestGroup, token: u8) -> Outcome {
+    let sign_ins = query::recipient(&group.records, ANN).unwrap().unwrap().sign_ins;
+    let (kind, address, sealed) = (MailKind::Password, ADDRESS.to_owned(), Bytes::new());
+    commit(group, MailChange::SendMailLink { user: ANN, kind, address, sign_ins, token: [token; 32], sealed })
+}
+
+fn mention(group: &mut TestGroup, by: &str) {
+    let note = MailNote { by: by.to_owned(), sealed: Bytes::new() };
+    commit(group, MailChange::QueueNote { to: ANN, kind: MailKind::Mentions, note });
+}
+
+fn queued(group: &TestGroup, kind: MailKind) -> Option<QueuedMailRecord> {
+    query::queued_mail(&group.records, ANN, kind).unwrap()
+}
+
+fn settle(group: &mut TestGroup, mail: &QueuedMailRecord, result: MailResult) {
+    let QueuedMailRecord { to, kind, number, more, .. } = *mail;
+    commit(group, MailChange::SettleMail { to, kind, number, notes: mail.notes.len() as u32, more, result });
+}
+
+#[test]
+fn no_invitation_gives_a_user_away() {
+    let mut group = group();
+    group.commit_system(SystemChange::CreateUser { name: "app".to_owned(), admin: false, quota_bytes: None });
+    for name in ["root", "ann", "app"] {
+        assert_eq!(commit(&mut group, invite(name)), Outcome::Refused(Refusal::UserExists), "{name}");
+    }
+}
+
+#[test]
+fn what_ends_a_link() {
+    let endings: [fn(&mut TestGroup); 7] = [
+        |group| assert!(opens(group, 1)),
+        |group| assert_eq!(forget(group, 2), Outcome::Done),
+        |group| group.time_ms += HOUR_MS,
+        |group| ["new@example.com", ADDRESS].into_iter().for_each(|address| set_address(group, ANN, address)),
+        |group| {
+            let change = SetPassword { user: ANN, hash: hash(), ends_app_passwords: false, expected: None };
+            group.commit_system(SystemChange::SetPassword(change));
+        },
+        |group| {
+            group.commit_system(SystemChange::UpdateUser { user: ANN, enabled: Some(false), quota_bytes: None });
+        },
+        |group| {
+            group.commit_system(SystemChange::ChangePerson(PersonChange::Vouched {
+                subject: "1".to_owned(),
+                name: "ann".to_owned(),
+                quota_bytes: None,
+                adopts: true,
+                admin: None,
+                sealed_token: None,
+                issued_ms: 1,
+            }));
+            assert_eq!(forget(group, 1), Outcome::Refused(Refusal::NoSuchMailLink));
+        },
+    ];
+    for (at, end) in endings.into_iter().enumerate() {
+        let mut group = group();
+        assert_eq!(forget(&mut group, 1), Outcome::Done);
+        end(&mut group);
+        assert!(!opens(&mut group, 1), "{at}");
+    }
+}
+
+#[test]
+fn links_are_limited_and_the_last_one_lives_from_when_it_is_sent() {
+    let mut group = group();
+    assert!((1..=3).all(|token| forget(&mut group, token) == Outcome::Done));
+    assert!(matches!(forget(&mut group, 4), Outcome::Refused(Refusal::TooManyMails { .. })));
+    group.time_ms += 5 * HOUR_MS;
+    let mail = queued(&group, MailKind::Password).unwrap();
+    settle(&mut group, &mail, MailResult::Sent);
+    assert!(opens(&mut group, 3));
+}
+
+#[test]
+fn a_flood_is_a_few_mails_and_crowds_nobody_out() {
+    let (mut group, mut sent) = (group(), 0);
+    for _ in 0..100 {
+        mention(&mut group, "eve");
+        if let Some(mail) = queued(&group, MailKind::Mentions).filter(|mail| mail.due_ms <= group.time_ms) {
+            settle(&mut group, &mail, MailResult::Sent);
+            sent += 1;
+        }
+    }
+    mention(&mut group, "ben");
+    let mail = queued(&group, MailKind::Mentions).unwrap();
+    assert_eq!((sent, mail.notes.len(), mail.more, mail.notes[10].by.as_str()), (3, 11, 87, "ben"));
+    group.commit_system(SystemChange::DeleteUser { user: ANN });
+    assert_eq!(queued(&group, MailKind::Mentions), None);
+}
+
+#[test]
+fn what_comes_during_an_attempt_stays() {
+    let mut group = group();
+    mention(&mut group, "ben");
+    let first = queued(&group, MailKind::Mentions).unwrap();
+    mention(&mut group, "cleo");
+    settle(&mut group, &first, MailResult::Sent);
+    settle(&mut group, &first, MailResult::Sent);
+    let notes = queued(&group, MailKind::Mentions).unwrap().notes;
+    assert_eq!(notes, [MailNote { by: "cleo".to_owned(), sealed: Bytes::new() }]);
+}
+
+#[test]
+fn a_deferred_mail_is_tried_for_four_days() {
+    let mut group = group();
+    mention(&mut group, "ben");
+    while let Some(mail) = queued(&group, MailKind::Mentions) {
+        group.time_ms = mail.due_ms;
+        settle(&mut group, &mail, MailResult::Deferred("452".to_owned()));
+    }
+    assert_eq!((group.time_ms / HOUR_MS / 24, query::mail_state(&group.records).unwrap().refused), (4, 1));
+}
+
+#[test]
+fn admins_hear_once_of_each_change_of_an_alarm() {
+    let mut group = group();
+    set_address(&mut group, UserId::ROOT, "root@example.com");
+    for is_raised in [false, true, true, false, false] {
+        let news = vec![AlarmNews { host: 1, name: "Full".to_owned(), is_raised, sealed: Some(Bytes::new()) }];
+        commit(&mut group, MailChange::AnnounceAlarms { news });
+    }
+    assert_eq!(query::queued_mail(&group.records, UserId::ROOT, MailKind::Alarms).unwrap().unwrap().notes.len(), 2);
+    assert_eq!(queued(&group, MailKind::Alarms), None);
+}

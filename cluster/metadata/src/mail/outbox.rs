@@ -1,0 +1,148 @@
+//! Decides what enters and leaves the outbox: how events are gathered, how often a user is mailed, and when a mail is
+//! tried again.
+
+use crate::apply::{Decision, Draft};
+use crate::id::UserId;
+use crate::key::SystemSpace;
+use crate::mail::{
+    AlarmNews, MailBudgetRecord, MailKind, MailLinkRecord, MailNote, MailResult, QueuedMailRecord, RefusedMail, query,
+};
+
+const MINUTE_MS: u64 = 60_000;
+const HOUR_MS: u64 = 60 * MINUTE_MS;
+
+/// Events that one mail names, and of those, events that one person has caused.
+const NOTES_MAX: usize = 50;
+const NOTES_BY_ONE_MAX: usize = 10;
+
+/// Mails of one kind that a user gets without a pause.
+const BURST: u64 = 3;
+const BURST_OF_ALARMS: u64 = 10;
+
+/// The pause doubles up to an hour, so a mail is given up after four days (RFC 5321 §4.5.4.1).
+const DEFERRALS_MAX: u32 = 105;
+const FIRST_RETRY_MS: u64 = 15_000;
+
+const REFUSALS_MAX: usize = 20;
+const ALARMS_MAX: usize = 1000;
+
+/// Spends one mail of the budget. Returns how long it has to wait.
+pub(super) fn spend(draft: &mut Draft<'_>, to: UserId, kind: MailKind) -> Decision<u64> {
+    // A link outlives this pause, so whoever uses up another's budget leaves them a valid link.
+    let refill_ms = if kind.is_link() { 30 * MINUTE_MS } else { 10 * MINUTE_MS };
+    let key = SystemSpace.mail_budget(to, kind.number());
+    let budget: MailBudgetRecord = draft.get(&key)?.unwrap_or_default();
+    let full_at_ms = budget.full_at_ms.max(draft.time_ms) + refill_ms;
+    draft.put(key, &MailBudgetRecord { full_at_ms });
+    let burst = if kind == MailKind::Alarms { BURST_OF_ALARMS } else { BURST };
+    Ok(full_at_ms.saturating_sub(draft.time_ms + burst * refill_ms))
+}
+
+/// Stores the link with its whole life before it.
+pub(super) fn start_life(draft: &mut Draft<'_>, user: UserId, kind: MailKind, link: MailLinkRecord) {
+    let hours = match kind {
+        MailKind::Invitation => 7 * 24,
+        MailKind::Address => 24,
+        _ => 1,
+    };
+    let expires_ms = draft.time_ms + hours * HOUR_MS;
+    draft.put(SystemSpace.mail_link(user, kind.number()), &MailLinkRecord { expires_ms, ..link });
+}
+
+/// Replaces the user's mail of this kind.
+pub(super) fn begin(draft: &mut Draft<'_>, to: UserId, kind: MailKind, notes: Vec<MailNote>, more: u64, wait_ms: u64) {
+    let (number, due_ms) = (draft.next_clock(), draft.time_ms + wait_ms);
+    let mail =
+        QueuedMailRecord { to, kind, number, notes, more, first_due_ms: due_ms, due_ms, deferrals: 0, problem: None };
+    draft.put(SystemSpace.queued_mail(to, kind.number()), &mail);
+}
+
+/// Adds a note to the mail that waits, or begins one.
+pub(super) fn add(draft: &mut Draft<'_>, to: UserId, kind: MailKind, note: MailNote) -> Decision<()> {
+    let Some(mut mail) = query::queued_mail(draft.view(), to, kind)? else {
+        let wait_ms = spend(draft, to, kind)?;
+        begin(draft, to, kind, vec![note], 0, wait_ms);
+        return Ok(());
+    };
+    let by_same = mail.notes.iter().filter(|other| !note.by.is_empty() && other.by == note.by).count();
+    if mail.notes.len() < NOTES_MAX && by_same < NOTES_BY_ONE_MAX {
+        mail.notes.push(note);
+    } else {
+        mail.more += 1;
+    }
+    draft.put(SystemSpace.queued_mail(to, kind.number()), &mail);
+    Ok(())
+}
+
+pub(super) fn settle(
+    draft: &mut Draft<'_>,
+    mut mail: QueuedMailRecord,
+    notes: usize,
+    more: u64,
+    result: &MailResult,
+) -> Decision<()> {
+    let (to, kind) = (mail.to, mail.kind);
+    let key = SystemSpace.queued_mail(to, kind.number());
+    count(draft, &mail, result)?;
+    if let MailResult::Deferred(problem) = result
+        && mail.deferrals < DEFERRALS_MAX
+    {
+        mail.due_ms = draft.time_ms + (FIRST_RETRY_MS << mail.deferrals.min(10)).min(HOUR_MS);
+        mail.deferrals += 1;
+        mail.problem = Some(problem.clone());
+        draft.put(key, &mail);
+        return Ok(());
+    }
+    // Nobody had the token while the server was down, so that time does not count.
+    if *result == MailResult::Sent
+        && let Some(link) = draft.get::<MailLinkRecord>(&SystemSpace.mail_link(to, kind.number()))?
+    {
+        start_life(draft, to, kind, link);
+    }
+    let (notes, more) = (mail.notes.into_iter().skip(notes).collect::<Vec<_>>(), mail.more.saturating_sub(more));
+    if notes.is_empty() && more == 0 {
+        draft.delete(key);
+    } else {
+        let wait_ms = spend(draft, to, kind)?;
+        begin(draft, to, kind, notes, more, wait_ms);
+    }
+    Ok(())
+}
+
+/// Notes the result for operators.
+fn count(draft: &mut Draft<'_>, mail: &QueuedMailRecord, result: &MailResult) -> Decision<()> {
+    let mut state = query::mail_state(draft.view())?;
+    match result {
+        MailResult::Obsolete => return Ok(()),
+        MailResult::Sent => state.sent += 1,
+        MailResult::Deferred(_) if mail.deferrals < DEFERRALS_MAX => {}
+        MailResult::Deferred(problem) | MailResult::Refused(problem) => {
+            state.refused += 1;
+            if state.refusals.len() >= REFUSALS_MAX {
+                state.refusals.remove(0);
+            }
+            state.refusals.push(RefusedMail { to: mail.to, time_ms: draft.time_ms, problem: problem.clone() });
+        }
+    }
+    state.problem = None;
+    draft.put(SystemSpace.mail_state(), &state);
+    Ok(())
+}
+
+pub(super) fn announce(draft: &mut Draft<'_>, news: &[AlarmNews]) -> Decision<()> {
+    let (mut state, admins) = (query::mail_state(draft.view())?, query::alarm_recipients(draft.view())?);
+    for AlarmNews { host, name, is_raised, sealed } in news {
+        let alarm = (*host, name.clone());
+        match (*is_raised, state.alarms.contains(&alarm)) {
+            (true, false) if state.alarms.len() < ALARMS_MAX => state.alarms.push(alarm),
+            (false, true) => state.alarms.retain(|other| *other != alarm),
+            _ => continue,
+        }
+        let Some(sealed) = sealed else { continue };
+        for admin in &admins {
+            add(draft, admin.user.id, MailKind::Alarms, MailNote { by: String::new(), sealed: sealed.clone() })?;
+        }
+    }
+    draft.put(SystemSpace.mail_state(), &state);
+    Ok(())
+}

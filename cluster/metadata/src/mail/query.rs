@@ -1,0 +1,127 @@
+//! Who gets mail, which links are valid, and what waits in the outbox.
+//! Cost: `alarm_recipients` is linear in the users, and `backlog` in the outbox.
+
+use std::ops::ControlFlow;
+
+use onggi_storage_engine::format::Record;
+
+use crate::account::{self, TokenHash, UserRecord};
+use crate::error::Result;
+use crate::id::UserId;
+use crate::key::SystemSpace;
+use crate::mail::{ContactRecord, MailKind, MailLinkRecord, MailStateRecord, QueuedMailRecord};
+use crate::view::{MetadataView, record};
+
+/// A user, with all that decides about their mail.
+#[derive(Clone, Debug)]
+pub struct Recipient {
+    pub user: UserRecord,
+    pub contact: ContactRecord,
+    /// Of the password record, if there is one.
+    pub sign_ins: Option<u64>,
+    /// The password is this cluster's own: the user is no person of a provider or directory, nor of another region.
+    pub is_local: bool,
+}
+
+impl Recipient {
+    /// Returns where notices of this kind go, if the user gets them.
+    pub fn address_for(&self, kind: MailKind) -> Option<&str> {
+        let is_allowed = self.user.enabled && (kind != MailKind::Alarms || self.user.admin);
+        self.contact.address.as_deref().filter(|_| is_allowed && !self.contact.muted.contains(&kind))
+    }
+
+    pub fn may_have_link(&self, kind: MailKind) -> bool {
+        let fits = match kind {
+            MailKind::Invitation => self.is_local && self.contact.is_invited && self.sign_ins.is_none(),
+            // A user who has only access keys must not get a password this way.
+            MailKind::Password => self.is_local && self.sign_ins.is_some(),
+            MailKind::Address => !self.contact.is_managed,
+            MailKind::Shares | MailKind::Uploads | MailKind::Mentions | MailKind::Alarms => false,
+        };
+        fits && self.user.enabled
+    }
+}
+
+pub fn recipient(view: &dyn MetadataView, id: UserId) -> Result<Option<Recipient>> {
+    let Some(user) = account::query::user(view, id)? else { return Ok(None) };
+    let contact = record(view, &SystemSpace.contact(id))?.unwrap_or_default();
+    let sign_ins = account::query::password(view, id)?.map(|password| password.sign_ins);
+    let is_local = view.get(&SystemSpace.person(id))?.is_none() && view.get(&SystemSpace.user_home(id))?.is_none();
+    Ok(Some(Recipient { user, contact, sign_ins, is_local }))
+}
+
+pub fn alarm_recipients(view: &dyn MetadataView) -> Result<Vec<Recipient>> {
+    let mut admins = Vec::new();
+    for user in account::query::users(view)?.into_iter().filter(|user| user.admin) {
+        admins.extend(recipient(view, user.id)?.filter(|admin| admin.address_for(MailKind::Alarms).is_some()));
+    }
+    Ok(admins)
+}
+
+/// Returns the user's link of this kind unless it has ended, even if it has expired.
+pub fn mail_link(view: &dyn MetadataView, of: &Recipient, kind: MailKind) -> Result<Option<MailLinkRecord>> {
+    let link = record::<MailLinkRecord>(view, &SystemSpace.mail_link(of.user.id, kind.number()))?;
+    Ok(link.filter(|link| of.may_have_link(kind) && link.sign_ins == of.sign_ins))
+}
+
+/// Returns the link with this token, if it can be used now.
+pub fn usable_link(
+    view: &dyn MetadataView,
+    of: &Recipient,
+    token: &TokenHash,
+    now_ms: u64,
+) -> Result<Option<(MailKind, MailLinkRecord)>> {
+    for kind in MailKind::LINKS {
+        if let Some(link) = mail_link(view, of, kind)?.filter(|link| link.token == *token && now_ms < link.expires_ms) {
+            return Ok(Some((kind, link)));
+        }
+    }
+    Ok(None)
+}
+
+pub fn queued_mail(view: &dyn MetadataView, to: UserId, kind: MailKind) -> Result<Option<QueuedMailRecord>> {
+    record(view, &SystemSpace.queued_mail(to, kind.number()))
+}
+
+pub fn mail_state(view: &dyn MetadataView) -> Result<MailStateRecord> {
+    Ok(record(view, &SystemSpace.mail_state())?.unwrap_or_default())
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Backlog {
+    pub waiting: u64,
+    /// How long ago the oldest mail should have been sent, and why the server has deferred it.
+    pub late_ms: u64,
+    pub problem: Option<String>,
+    /// Links first, because somebody waits for them; then the oldest.
+    pub due: Vec<(UserId, MailKind)>,
+}
+
+/// Names up to `limit` mails that are due.
+pub fn backlog(view: &dyn MetadataView, now_ms: u64, limit: usize) -> Result<Backlog> {
+    let (mut all, mut due, mut unreadable) = (Backlog::default(), Vec::new(), None);
+    view.scan(SystemSpace.queued_mails().bounds(), &mut |_, value| {
+        let mail = match QueuedMailRecord::from_bytes(value) {
+            Ok(mail) => mail,
+            Err(error) => {
+                unreadable = Some(error);
+                return ControlFlow::Break(());
+            }
+        };
+        all.waiting += 1;
+        if mail.due_ms <= now_ms {
+            due.push((!mail.kind.is_link(), mail.due_ms, mail.to, mail.kind));
+        }
+        let late_ms = now_ms.saturating_sub(mail.first_due_ms);
+        if late_ms > all.late_ms {
+            (all.late_ms, all.problem) = (late_ms, mail.problem);
+        }
+        ControlFlow::Continue(())
+    })?;
+    if let Some(error) = unreadable {
+        return Err(error.into());
+    }
+    due.sort_unstable();
+    all.due = due.into_iter().take(limit).map(|(_, _, to, kind)| (to, kind)).collect();
+    Ok(all)
+}
