@@ -12,6 +12,7 @@ mod key;
 mod ldap;
 mod limit;
 mod lost;
+mod mail;
 mod master_key;
 mod node;
 mod notification_target;

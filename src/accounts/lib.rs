@@ -6,6 +6,7 @@ mod app_passwords;
 mod authorize;
 mod console_session;
 mod login_flow;
+mod mail;
 mod redirect;
 mod request_body;
 mod second_factor;
@@ -25,6 +26,7 @@ use onggi_cluster::id::GrantId;
 use onggi_services::accounts::identity::IdentityService;
 use onggi_services::accounts::single_sign_on::SingleSignOn;
 use onggi_services::accounts::{AccountError, AccountService, CONSOLE_LIFE, Caller};
+use onggi_services::mail::MailService;
 use onggi_services::{Secret, Services};
 use onggi_web::auth::{AuthError, COOKIE_NAME, Result, authenticate};
 use onggi_web::headers::private;
@@ -43,6 +45,7 @@ use crate::login_flow::WaitingCodes;
 pub struct Accounts {
     pub(crate) service: AccountService,
     pub(crate) identity: IdentityService,
+    pub(crate) mail: MailService,
     pub(crate) single_sign_on: SingleSignOn,
     pub(crate) redirect_uris: Arc<[String]>,
     waiting_codes: WaitingCodes,
@@ -51,9 +54,9 @@ pub struct Accounts {
 impl Accounts {
     /// `redirect_uris`: the allowed redirect URIs, besides loopback addresses.
     pub fn new(services: &Services, redirect_uris: &[String]) -> Self {
-        let Services { accounts: service, identity, single_sign_on, .. } = services.clone();
+        let Services { accounts: service, identity, mail, single_sign_on, .. } = services.clone();
         let redirect_uris = redirect_uris.iter().cloned().chain([login_flow::RETURN_PATH.to_owned()]).collect();
-        Self { service, identity, single_sign_on, redirect_uris, waiting_codes: WaitingCodes::default() }
+        Self { service, identity, mail, single_sign_on, redirect_uris, waiting_codes: WaitingCodes::default() }
     }
 
     pub fn router(self) -> Router {
@@ -75,6 +78,12 @@ pub fn operations() -> Vec<UtoipaMethodRouter<Accounts>> {
         routes!(app_passwords::revoke),
         routes!(access_keys::list, access_keys::create),
         routes!(access_keys::delete),
+        routes!(mail::server),
+        routes!(mail::show, mail::choose),
+        routes!(mail::change_address),
+        routes!(mail::forgotten),
+        routes!(mail::open_link),
+        routes!(mail::use_link),
         routes!(sessions::list),
         routes!(sessions::end),
         routes!(request_body::change),

@@ -7,6 +7,7 @@ pub mod history;
 pub mod hosts;
 pub mod ldap;
 pub mod lost;
+pub mod mail;
 mod rate_limit;
 mod region;
 pub mod second_factor;

@@ -9,6 +9,7 @@ pub mod hosts;
 pub(crate) mod keys;
 pub(crate) mod ldap;
 pub mod lost;
+pub(crate) mod mail;
 pub(crate) mod master_key;
 pub(crate) mod nodes;
 pub(crate) mod notification_targets;

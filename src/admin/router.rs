@@ -34,6 +34,7 @@ use crate::operations::storage::{confirm_clock, scrub_status, start_scrub, statu
 use crate::operations::teams;
 use crate::operations::users::{create_user, delete_user, hand_over, list_users, update_user};
 use crate::operations::{backup, encryption_keys, history, hosts, lost, rate_limits, second_factor};
+use crate::operations::{backup, encryption_keys, history, hosts, lost, mail, rate_limits};
 use crate::setup::apply_setup;
 
 pub const PATH_PREFIX: &str = "/admin/v1";
@@ -114,6 +115,10 @@ impl AdminApi {
             .route(&path("/regions/{name}"), patch(update_region).delete(remove_region))
             .route(&path("/notification-targets"), get(list_notification_targets).post(add_notification_target))
             .route(&path("/notification-targets/{name}"), delete(remove_notification_target))
+            .route(&path("/mail"), get(mail::status))
+            .route(&path("/mail/test"), post(mail::send_test))
+            .route(&path("/mail/invitations"), post(mail::invite))
+            .route(&path("/users/{name}/mail"), get(mail::address).post(mail::set_address))
             .route(&path("/groups"), get(list_groups))
             .route(&path("/groups/{id}/split"), post(split_group))
             .route(&path("/outboxes"), get(list_outboxes))

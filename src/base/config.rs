@@ -7,6 +7,7 @@ pub mod cluster;
 pub mod drive;
 pub mod gateway;
 pub mod ldap;
+pub mod mail;
 pub mod node;
 pub mod notifications;
 pub mod observability;
@@ -29,6 +30,7 @@ use crate::config::cluster::ClusterConfig;
 use crate::config::drive::DriveConfig;
 use crate::config::gateway::GatewayConfig;
 use crate::config::ldap::LdapConfig;
+use crate::config::mail::MailConfig;
 use crate::config::node::NodeConfig;
 use crate::config::notifications::NotificationsConfig;
 use crate::config::observability::{AuditConfig, ObservabilityConfig, TracesConfig};
@@ -55,6 +57,7 @@ pub struct Config {
     pub drive: DriveConfig,
     pub office: OfficeConfig,
     pub regions: RegionsConfig,
+    pub mail: MailConfig,
     pub notifications: NotificationsConfig,
     pub oidc: OidcConfig,
     pub ldap: LdapConfig,
@@ -135,6 +138,7 @@ impl Config {
             self.drive.settings(),
             self.office.settings(),
             self.regions.settings(),
+            self.mail.settings(),
             self.notifications.settings(),
             self.oidc.settings(),
             self.ldap.settings(),
@@ -165,6 +169,7 @@ impl Config {
             ClusterConfig::NAME => self.cluster.set(key, text),
             DriveConfig::NAME => self.drive.set(key, text),
             RegionsConfig::NAME => self.regions.set(key, text),
+            MailConfig::NAME => self.mail.set(key, text),
             NotificationsConfig::NAME => self.notifications.set(key, text),
             OfficeConfig::NAME => self.office.set(key, text),
             OidcConfig::NAME => self.oidc.set(key, text),
@@ -189,6 +194,7 @@ impl Config {
             self.storage.problems(),
             self.storage.problems_of_kinds(&self.data_dirs()),
             self.cluster.problems(),
+            self.mail.problems(),
             self.office.problems(),
             self.oidc.problems(),
             self.ldap.problems(),

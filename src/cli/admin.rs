@@ -6,6 +6,7 @@ use crate::cli::{
     apply, bucket, clock, cluster, encryption_key, group, key, limit, lost, master_key, node, notification_target,
     region, scrub, status, team, token, trace, user,
     apply, bucket, clock, cluster, encryption_key, group, key, ldap, limit, lost, master_key, node,
+    apply, bucket, clock, cluster, encryption_key, group, key, limit, lost, mail, master_key, node,
     notification_target, region, scrub, status, token, trace, user,
 };
 use onggi_base::config::tls::authority_path;
@@ -75,6 +76,9 @@ enum Noun {
     /// Manage the webhooks that receive bucket notifications
     #[command(subcommand)]
     NotificationTarget(notification_target::NotificationTargetCommand),
+    /// Invite people, set their mail addresses, and check that mail is sent
+    #[command(subcommand)]
+    Mail(mail::MailCommand),
     /// Show the status of the node
     Status,
     /// Verify all data on the node's disk, to find damage early
@@ -121,6 +125,7 @@ pub async fn run(arguments: AdminArguments) -> anyhow::Result<()> {
         Noun::Token(command) => token::run(&client, command, json).await,
         Noun::Region(command) => region::run(&client, command, json).await,
         Noun::NotificationTarget(command) => notification_target::run(&client, command, json).await,
+        Noun::Mail(command) => mail::run(&client, &connection.endpoint, command, json).await,
         Noun::Status => status::run(&client, json).await,
         Noun::Scrub(command) => scrub::run(&client, command, json).await,
         Noun::MasterKey(command) => master_key::run(&client, command, json).await,

@@ -54,8 +54,9 @@ pub async fn run(client: &AdminClient, json: bool) -> Result<()> {
     }
     status.warnings.iter().for_each(|warning| println!("warning   {warning}"));
     // The lines above and below have the others.
-    let is_new =
-        |name: &str| ["OnggiCertificate", "OnggiRequests", "OnggiAudit"].iter().any(|new| name.starts_with(new));
+    let is_new = |name: &str| {
+        ["OnggiCertificate", "OnggiRequests", "OnggiAudit", "OnggiMail"].iter().any(|new| name.starts_with(new))
+    };
     status.alarms.iter().filter(|alarm| is_new(&alarm.name)).for_each(|alarm| println!("warning   {}", alarm.text));
     if status.drives.len() > 1 || !status.failures.is_empty() {
         println!();

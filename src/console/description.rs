@@ -33,6 +33,7 @@ const ERROR: &str = "Error";
         (name = "sign-in", description = "Tokens for programs."),
         (name = "account", description = "The signed-in user, with sign-ins, app passwords and access keys."),
         (name = "factors", description = "The second factor: passkeys, an authenticator app and recovery codes."),
+        (name = "mail", description = "The user's mail address and choices, a forgotten password, and mailed links."),
         (name = "uploads", description = "Uploads: in one request, in resumable pieces, or in parts that go to S3."),
         (name = "entries", description = "Files and folders."),
         (name = "listing", description = "The contents of folders, and their changes."),

@@ -33,6 +33,7 @@ const PAGES: [&str; 22] = [
     "/with-me",
     "/shared",
     "/devices",
+    "/mail",
     "/connect",
     "/access",
     "/overview",

@@ -18,6 +18,7 @@ mod client;
 mod download;
 mod entries;
 mod hashed_file;
+mod mail;
 mod parallel_upload;
 mod report;
 mod rewind;
@@ -57,6 +58,8 @@ enum SignedIn {
     Logout,
     /// Show the signed-in user and the used storage
     Account,
+    /// Show or change your mail address, and which mail you get
+    Mail(mail::MailArguments),
     /// List the contents of a folder
     Ls {
         #[arg(default_value = "/")]
@@ -140,6 +143,7 @@ async fn execute(arguments: DriveArguments) -> Result<()> {
     match verb {
         SignedIn::Logout => account::logout(&client, json).await,
         SignedIn::Account => account::show(&client, json).await,
+        SignedIn::Mail(arguments) => mail::run(&client, arguments, json).await,
         SignedIn::Ls { path, recursive } => entries::list(&client, &path, recursive, json).await,
         SignedIn::Put(put) => upload::put(&client, &home, put, json).await,
         SignedIn::Get(get) => download::get(&client, get, json).await,

@@ -1,1 +1,41 @@
-//! Writes mail, and sends it by SMTP.
+//! Writes mail, and sends it by SMTP (docs/mail.md).
+//! Owns: the words, the form of a message, and the talk with the server.
+//! Does not own: who gets mail, and when (`services::mail`).
+
+pub mod letter;
+pub mod smtp;
+
+use lettre::Address;
+
+/// RFC 5321 §4.5.3.1.3, without the angle brackets.
+const ADDRESS_BYTES_MAX: usize = 254;
+
+/// One address that every mail server takes: in ASCII, without a name, quotes or an IP address in brackets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MailAddress(Address);
+
+impl MailAddress {
+    pub fn parse(text: &str) -> Result<Self, &'static str> {
+        let text = text.trim();
+        let is_plain = text.bytes().all(|byte| byte.is_ascii_graphic() && !b"\"\\[]<>:,".contains(&byte));
+        let address = text.parse::<Address>().ok().filter(|_| is_plain && text.len() <= ADDRESS_BYTES_MAX);
+        address.map(Self).ok_or("this is not a mail address: write it like ann@example.com")
+    }
+
+    pub fn text(&self) -> String {
+        self.0.to_string()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::MailAddress;
+
+    #[test]
+    fn an_address_is_one_address() {
+        assert_eq!(MailAddress::parse(" o'hara+x@example.com\n").unwrap().text(), "o'hara+x@example.com");
+        for bad in ["", "ann", "a@b\r\nBcc: c@d", "a@b,c@d", "Ann <a@b>", "\"a b\"@c", "a@[127.0.0.1]", "안@b.kr"] {
+            assert!(MailAddress::parse(bad).is_err(), "{bad}");
+        }
+    }
+}

@@ -15,6 +15,7 @@ use crate::clock;
 /// How long a failed request keeps its alarm firing.
 const FAILURE_MS: u64 = 5 * 60_000;
 const DAY_SECONDS: i64 = 86_400;
+const MAIL_LATE_SECONDS_MAX: u64 = 15 * 60;
 
 /// What the status does not have.
 pub struct Signs {
@@ -24,6 +25,7 @@ pub struct Signs {
     pub notable: Vec<Finished>,
     pub damaged_databases: Vec<String>,
     pub replaced_files: Vec<String>,
+    pub mail_late_seconds: u64,
 }
 
 /// Returns the urgent ones first.
@@ -68,6 +70,8 @@ pub fn firing(status: &Status, signs: &Signs) -> Vec<Alarm> {
     signs.damaged_databases.iter().for_each(|damage| fire(true, Page, "OnggiDatabaseDamaged", damage));
     let replaced = format!("damaged, and replaced from good copies: {}", signs.replaced_files.join(", "));
     fire(!signs.replaced_files.is_empty(), Ticket, "OnggiFilesReplaced", &replaced);
+    let stuck = "mail has waited for more than 15 minutes: `onggi admin mail status` says why";
+    fire(signs.mail_late_seconds > MAIL_LATE_SECONDS_MAX, Ticket, "OnggiMailStuck", stuck);
     let dropped: u64 = export::dropped().iter().filter(|(to, _)| *to != "traces").map(|(_, dropped)| dropped).sum();
     fire(
         dropped > 0,

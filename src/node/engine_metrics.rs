@@ -75,6 +75,7 @@ fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
     let safety = node.cluster.safety();
     let log = engine.log_store().counters();
     let notifications = node.notification_sender.status();
+    let mail = node.services.mail.gauges();
     let failed = u64::from(node.failure().is_some());
     let counters = [
         ("log_syncs", "Syncs of the log that all groups share", log.syncs),
@@ -199,6 +200,9 @@ fn measure(node: &LocalNode) -> (Vec<Value>, Vec<Value>) {
         ("notifications_waiting", "Events that were not delivered to their targets yet", notifications.waiting),
         ("notifications_dropped", "Events that were dropped because too many were waiting", notifications.dropped),
         ("notifications_reads_dropped", "Events of reads that no target accepted", node.services.read_events.dropped()),
+        ("mail_waiting", "Mails in the outbox; reported by the system group's leader, like the next two", mail.waiting),
+        ("mail_late_seconds", "How long ago the oldest mail should have been sent", mail.late_seconds),
+        ("mail_refused", "Mails that the mail server has refused for good", mail.refused),
         ("format_level", "Level of the formats that this node writes for other nodes", u64::from(cluster.level.0)),
         ("nodes", "Members of the cluster", around.nodes),
         ("nodes_up", "Members that are up as seen from this node, including itself", around.nodes_up),

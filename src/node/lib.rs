@@ -5,6 +5,7 @@
 // The futures of requests are nested deeper than the default limit.
 #![recursion_limit = "256"]
 
+mod alarm_mail;
 mod alarms;
 mod any_node;
 mod clock;
@@ -132,6 +133,7 @@ impl Started {
         let EarlyListeners { mut web, peers } = early;
         let roster = host.roster().clone();
         web.spawn("clock", |stop| clock::watch(roster, stop));
+        web.spawn("mail of alarms", |stop| alarm_mail::watch(host.clone(), stop));
         let (watch, add, remove) = (host.clone(), host.clone(), host.clone());
         web.spawn("disks", |stop| async move {
             tokio::join!(watch.watch(stop.clone()), add.add_disks(stop.clone()), remove.remove_declared_lost(stop));
@@ -489,6 +491,7 @@ pub fn check(config: &Config) -> Result<()> {
         ("vault.token_file", &config.vault.token_file),
         ("oidc.client_secret_file", &config.oidc.client_secret_file),
         ("ldap.bind_password_file", &config.ldap.bind_password_file),
+        ("mail.password_file", &config.mail.password_file),
         ("audit.token_file", &config.audit.token_file),
         ("traces.token_file", &config.traces.token_file),
     ];

@@ -152,6 +152,7 @@ impl StartingNode {
             own.spawn("registration", |stop| registration.run(stop));
             own.spawn("region sender", |stop| node.region_sender.clone().run(stop));
             own.spawn("notification sender", |stop| node.notification_sender.clone().run(stop));
+            own.spawn("mail sender", |stop| node.services.mail.clone().run(node.cluster.metadata(), stop));
             own.spawn("events of reads", |stop| node.services.read_events.clone().run(webhooks, stop));
             own.spawn("access logs", |stop| node.services.access_logs.clone().run(logs.0, logs.1, stop));
             own.spawn("checks of persons", |stop| node.services.single_sign_on.clone().run(stop));

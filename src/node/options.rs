@@ -29,6 +29,7 @@ use onggi_services::accounts::single_sign_on::SingleSignOnOptions;
 use onggi_services::buckets::live_events::LiveEvents;
 use onggi_services::drive::thumbnails::Thumbnails;
 use onggi_services::drive::thumbnails::on_disk::{DiskBudget, OnDisk};
+use onggi_services::mail::MailOptions;
 use onggi_services::presign::Presigner;
 use onggi_storage_engine::EngineOptions;
 use onggi_storage_engine::rocks::BlockCache;
@@ -139,6 +140,7 @@ pub fn services(config: &Config, live_events: Arc<LiveEvents>) -> anyhow::Result
     Ok(ServiceOptions {
         key_service: vault.map(|vault| Arc::new(vault) as _),
         ldap: LdapOptions::new(&config.ldap).context("set up `[ldap]`")?,
+        mail: MailOptions::new(&config.mail).context("set up `[mail]`")?,
         single_sign_on: SingleSignOnOptions::new(&config.oidc).context("set up `[oidc]`")?,
         live_events,
         lifecycle_day: Some(config.s3.lifecycle_day).filter(|day| *day < Duration::from_millis(DAY_MS)),

@@ -318,6 +318,7 @@ impl System for HostSystem {
             notable: self.recent.notable(),
             damaged_databases: self.damaged_databases(),
             replaced_files: self.damage.recent(),
+            mail_late_seconds: self.roster.in_use().iter().map(|node| node.services.mail.gauges().late_seconds).sum(),
         };
         status.alarms = alarms::firing(&status, &signs);
         status

@@ -6,6 +6,7 @@
 //! Invariant: no secret is stored, logged or shown twice; a disabled user is locked out on every node within a second.
 
 mod access;
+pub(crate) mod by_mail;
 mod exchange;
 pub mod factors;
 mod failures;

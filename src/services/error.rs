@@ -238,6 +238,7 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::NoSuchLink
         | Refusal::NotAMember
         | Refusal::NoSuchGrant
+        | Refusal::NoSuchMailLink
         | Refusal::NoSuchDevice
         | Refusal::NoSuchDestination
         | Refusal::NoSuchRegion
@@ -290,6 +291,7 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::LinkExpired
         | Refusal::GrantExpired
         | Refusal::TooManyGrants { .. }
+        | Refusal::TooManyMails { .. }
         | Refusal::PasswordChanged
         | Refusal::StaleFactors
         | Refusal::TooManyCodes { .. }

@@ -11,6 +11,7 @@ pub mod buckets;
 pub mod cluster;
 pub mod drive;
 pub mod error;
+pub mod mail;
 pub mod objects;
 pub mod presign;
 pub mod rate_limits;
@@ -49,6 +50,7 @@ use buckets::read_events::ReadEventService;
 use cluster::ClusterService;
 use drive::DriveService;
 use drive::shares::{ShareKey, ShareService};
+use mail::{MailOptions, MailService};
 use metadata_access::MetadataAccess;
 use objects::ObjectService;
 use objects::encryption::EncryptionService;
@@ -73,6 +75,7 @@ pub struct Services {
     pub access_logs: AccessLogService,
     pub backups: Backups,
     pub losses: Losses,
+    pub mail: MailService,
     pub master_keys: MasterKeys,
     pub objects: ObjectService,
     pub object_locks: ObjectLockService,
@@ -106,6 +109,7 @@ pub struct Services {
 pub struct ServiceOptions {
     pub key_service: Option<Arc<dyn KeyService>>,
     pub ldap: LdapOptions,
+    pub mail: MailOptions,
     pub single_sign_on: SingleSignOnOptions,
     /// Shared by the nodes of a process.
     pub live_events: Arc<LiveEvents>,
@@ -138,6 +142,7 @@ impl Services {
         let ldap = LdapService::new(options.ldap, metadata.clone());
         let accounts = AccountService::new(metadata.clone()).with_ldap(ldap.clone());
         let identity = IdentityService::new(metadata.clone(), master_key, accounts.clone());
+        let mail = MailService::new(options.mail, metadata.clone(), accounts.clone(), master_key);
         let policies = PolicyService::new(metadata.clone());
         let buckets = BucketService::new(metadata.clone(), policies.clone(), options.ignores_public_acls);
         Self {
@@ -145,7 +150,14 @@ impl Services {
             backups,
             losses,
             master_keys: master_key.clone(),
-            shares: ShareService::new(drive.clone(), accounts.clone(), metadata.clone(), ShareKey::derive(master_key)),
+            shares: ShareService::new(
+                drive.clone(),
+                accounts.clone(),
+                metadata.clone(),
+                ShareKey::derive(master_key),
+                mail.clone(),
+            ),
+            mail,
             handovers: HandoverService::new(drive.clone(), buckets.clone(), identity.clone()),
             drive,
             multipart: MultipartService::new(metadata.clone(), data, objects.clone(), encryption.clone()),

@@ -63,6 +63,7 @@ fn sections() -> [(&'static str, &'static str); 17] {
         of::<super::DriveConfig>(),
         of::<super::OfficeConfig>(),
         of::<super::RegionsConfig>(),
+        of::<super::MailConfig>(),
         of::<super::NotificationsConfig>(),
         of::<super::OidcConfig>(),
         of::<super::LdapConfig>(),

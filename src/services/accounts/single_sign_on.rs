@@ -4,6 +4,7 @@
 //! Invariant: a person is known by issuer and subject, never by name. Calls that fail lock nobody out before
 //! `unchecked_max` has passed.
 
+mod address;
 mod provider;
 mod token;
 
@@ -211,6 +212,8 @@ impl SingleSignOn {
         }
         let user = self.vouch(&claims, self.admit(&claims)?, issued.refresh, fresh::unix_ms()).await?;
         self.follow_groups(user.id, &claims).await?;
+        let user = self.vouch(&claims, self.admit(&claims)?, issued.refresh.clone(), fresh::unix_ms()).await?;
+        self.follow_address(user.id, claims, &issued).await;
         Ok((user, pending.next))
     }
 

@@ -34,7 +34,7 @@ pub(crate) fn find(view: &dyn MetadataView, typed: &str) -> onggi_cluster::Resul
 }
 
 /// Returns whether a new user of this name would differ from another one only in spelling.
-pub(super) fn is_respelling(view: &dyn MetadataView, name: &str) -> onggi_cluster::Result<bool> {
+pub(crate) fn is_respelling(view: &dyn MetadataView, name: &str) -> onggi_cluster::Result<bool> {
     let wanted = key(name);
     Ok(query::user_by_name(view, name)?.is_none() && query::users(view)?.iter().any(|user| key(&user.name) == wanted))
 }

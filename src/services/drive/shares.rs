@@ -9,6 +9,7 @@ mod link_token;
 mod links;
 mod members;
 mod teams;
+mod notices;
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -18,6 +19,7 @@ use onggi_cluster::metadata::account::PasswordHash;
 use crate::accounts::{AccountError, AccountService};
 use crate::drive::DriveService;
 use crate::drive::shares::link_access::OpenedLink;
+use crate::mail::MailService;
 use crate::metadata_access::MetadataAccess;
 use crate::{Secret, fresh};
 
@@ -34,11 +36,18 @@ pub struct ShareService {
     accounts: AccountService,
     metadata: MetadataAccess,
     key: ShareKey,
+    mail: MailService,
 }
 
 impl ShareService {
-    pub(crate) fn new(drive: DriveService, accounts: AccountService, metadata: MetadataAccess, key: ShareKey) -> Self {
-        Self { drive, accounts, metadata, key }
+    pub(crate) fn new(
+        drive: DriveService,
+        accounts: AccountService,
+        metadata: MetadataAccess,
+        key: ShareKey,
+        mail: MailService,
+    ) -> Self {
+        Self { drive, accounts, metadata, key, mail }
     }
 }
 

@@ -76,7 +76,7 @@ pub async fn upload(
             let media_type = request::content_type(&head.headers).map(str::to_owned);
             let arriving = LinkUpload { path, bytes, media_type };
             let stored = api.shares().put_file(&access, arriving, request::pieces(body)).await?;
-            Ok(arrived(&access, &stored, shown))
+            Ok(arrived(&api, &access, &stored, shown).await)
         }
         Some("resumable") => {
             let bytes = announced(&head.headers)?;
@@ -120,7 +120,7 @@ pub async fn resume(
     let session = api.shares().upload(&access, resume_upload::parse(&session)?).await?;
     let shown = session.details.visitor.as_ref().map(|place| path(&place.path)).transpose()?.unwrap_or_default();
     Ok(match resume_upload::resume(&api, access.owner(), session, request).await? {
-        Progress::Finished(entry) => arrived(&access, &entry, shown_path(&shown)),
+        Progress::Finished(entry) => arrived(&api, &access, &entry, shown_path(&shown)).await,
         Progress::Incomplete { received } => resume_upload::incomplete(received),
     })
 }
@@ -140,7 +140,8 @@ pub async fn cancel(
     give_up(&api, access.owner(), session).await
 }
 
-fn arrived(access: &LinkAccess, stored: &Entry, shown: String) -> Response {
+async fn arrived(api: &DriveApi, access: &LinkAccess, stored: &Entry, shown: String) -> Response {
+    api.shares().tell_of_upload(access, stored).await;
     let answer = match access.link.role {
         LinkRole::Drop => SharedUpload::Dropped(Done {}),
         LinkRole::View | LinkRole::Edit => SharedUpload::Stored(SharedEntryJson::new(stored, shown)),

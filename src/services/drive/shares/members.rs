@@ -71,7 +71,7 @@ impl ShareService {
             return Err(ShareError::Invalid("share a folder, not the whole drive"));
         }
         self.metadata.commit(member.id.owner_key(), OwnerChange::NoteShared { by: owner, folder }).await?;
-        self.drive.set_member(actor, folder, member.id, role).await?;
+        self.set_and_tell(actor, folder, member.id, role).await?;
         audit(actor, "add a member", &member.name, folder);
         let members = self.drive.members(actor, folder).await?;
         let stored = members.into_iter().find(|(user, _)| *user == member.id);

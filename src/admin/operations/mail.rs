@@ -1,0 +1,73 @@
+//! Mail: `GET /mail`, `POST /mail/test` and `/mail/invitations`, `GET` and `POST /users/{name}/mail`
+
+use axum::Json;
+use axum::extract::{Path, State};
+use bytes::Bytes;
+use onggi_cluster::metadata::mail::{MailLanguage, RefusedMail};
+use onggi_cluster::metadata::names::check_user_name;
+use onggi_services::accounts::identity::NewUser;
+use onggi_services::mail::{Invitation, MailAddress};
+
+use crate::AdminApi;
+use crate::error::{AdminError, Result};
+use crate::message::mail::{Addressee, Invite, Invited, MailRefusal, MailStatus};
+use crate::operations::wire;
+
+pub async fn status(State(api): State<AdminApi>) -> Result<Json<MailStatus>> {
+    let status = api.services.mail.status().await?;
+    let shown = |refusal: RefusedMail| MailRefusal { time_ms: refusal.time_ms, problem: refusal.problem };
+    Ok(Json(MailStatus {
+        server: status.server,
+        waiting: status.waiting,
+        late_seconds: status.late_seconds,
+        problem: status.problem,
+        sent: status.state.sent,
+        refused: status.state.refused,
+        refusals: status.state.refusals.into_iter().rev().map(shown).collect(),
+    }))
+}
+
+pub async fn send_test(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Addressee>> {
+    let Addressee { address } = wire::parse(&body)?;
+    let address = parse(&address.unwrap_or_default())?;
+    let sent = api.services.mail.send_test(&address).await;
+    sent.map_err(|why| AdminError::conflict(&format!("the mail was not sent: {why}")))?;
+    Ok(Json(Addressee { address: Some(address.text()) }))
+}
+
+pub async fn invite(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Invited>> {
+    let Invite { address, name, admin, quota_bytes, language } = wire::parse(&body)?;
+    let address = parse(&address)?;
+    let name = name.map_or_else(|| address.text(), |name| name.trim().to_owned());
+    check_user_name(&name).map_err(AdminError::invalid)?;
+    let language = match language.as_deref() {
+        None | Some("en") => MailLanguage::English,
+        Some("ko") => MailLanguage::Korean,
+        Some(_) => return Err(AdminError::invalid("`language` must be `en` or `ko`".into())),
+    };
+    let invitation = Invitation { user: NewUser { name, admin, quota_bytes }, address, language };
+    let (name, link) = api.services.mail.invite(invitation).await?;
+    Ok(Json(Invited { name, link: link.map(|link| link.expose().to_owned()) }))
+}
+
+pub async fn address(State(api): State<AdminApi>, Path(name): Path<String>) -> Result<Json<Addressee>> {
+    let user = api.services.identity.user_by_name(&name).await?.id;
+    Ok(Json(Addressee { address: api.services.mail.address_of(user).await? }))
+}
+
+pub async fn set_address(
+    State(api): State<AdminApi>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Result<Json<Addressee>> {
+    let Addressee { address } = wire::parse(&body)?;
+    let address = address.as_deref().map(parse).transpose()?;
+    let user = api.services.identity.user_by_name(&name).await?.id;
+    let shown = address.as_ref().map(MailAddress::text);
+    api.services.mail.set_address(user, address).await?;
+    Ok(Json(Addressee { address: shown }))
+}
+
+fn parse(text: &str) -> Result<MailAddress> {
+    MailAddress::parse(text).map_err(|why| AdminError::invalid(why.to_owned()))
+}

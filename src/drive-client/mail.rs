@@ -1,0 +1,68 @@
+//! `onggi drive mail`: the user's address, and which mail they get.
+
+use anyhow::Result;
+use bytes::Bytes;
+use clap::Args;
+use http::{HeaderMap, Method};
+use onggi_client::{output, password};
+use serde_json::{Value, json};
+
+use super::client::DriveClient;
+
+const PATH: &str = "/account/mail";
+const KINDS: [&str; 4] = ["shares", "uploads", "mentions", "alarms"];
+
+#[derive(Debug, Args)]
+pub struct MailArguments {
+    /// A new address, which gets a link to confirm it, or `none`; asks for your password
+    #[arg(long)]
+    address: Option<String>,
+    /// Read the password from standard input instead of asking for it
+    #[arg(long, requires = "address")]
+    password_stdin: bool,
+    /// Language of your mail
+    #[arg(long, value_parser = ["en", "ko"])]
+    language: Option<String>,
+    /// Get these kinds of mail; only admins get alarms
+    #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = KINDS)]
+    on: Vec<String>,
+    /// Stop these kinds of mail
+    #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = KINDS)]
+    off: Vec<String>,
+}
+
+pub async fn run(client: &DriveClient, arguments: MailArguments, json: bool) -> Result<()> {
+    let MailArguments { address, password_stdin, language, on, off } = arguments;
+    let mut now: Value = client.json(Method::GET, PATH, HeaderMap::new(), Bytes::new()).await?;
+    if language.is_some() || !on.is_empty() || !off.is_empty() {
+        let names = |named: &[String], kind: &str| named.iter().any(|name| name == kind);
+        let is_off = |kind: &&str| names(&off, kind) || (is_muted(&now, kind) && !names(&on, kind));
+        let muted: Vec<&str> = KINDS.into_iter().filter(is_off).collect();
+        now = client.call(PATH, &json!({ "language": language, "muted": muted })).await?;
+    }
+    if let Some(address) = address {
+        let is_needed = now["needs_password"] == true;
+        let password = is_needed.then(|| password::known(password_stdin, client.user())).transpose()?;
+        let address = if address == "none" { "" } else { address.as_str() };
+        now = client.call("/account/mail/address", &json!({ "address": address, "password": password })).await?;
+    }
+    if json {
+        return output::print_json(&now);
+    }
+    if now["available"] == false {
+        println!("this server sends no mail");
+    }
+    println!("address   {}", now["address"].as_str().unwrap_or("none"));
+    if let Some(pending) = now["pending_address"].as_str() {
+        println!("pending   {pending}: open the link that was mailed there");
+    }
+    println!("language  {}", now["language"].as_str().unwrap_or(""));
+    for kind in KINDS {
+        println!("{kind:<8}  {}", if is_muted(&now, kind) { "off" } else { "on" });
+    }
+    Ok(())
+}
+
+fn is_muted(settings: &Value, kind: &str) -> bool {
+    settings["muted"].as_array().is_some_and(|muted| muted.iter().any(|other| other.as_str() == Some(kind)))
+}

@@ -1,0 +1,184 @@
+//! The words of each mail, in English and in Korean (translated by a language model).
+//! Invariant: whatever a name contains, it adds no line and reorders no text.
+
+use onggi_metadata::mail::MailLanguage;
+use serde::{Deserialize, Serialize};
+
+/// The page that opens links. The token is in the fragment, which browsers send to nobody.
+pub const LINK_PAGE: &str = "/mail#";
+
+const SUBJECT_CHARS_MAX: usize = 150;
+const LINE_CHARS_MAX: usize = 2000;
+
+/// What a mail tells of. It waits in the outbox as sealed JSON, so names never change. Each `link` is a path on the web
+/// port.
+#[derive(Clone, Serialize, Deserialize)]
+pub enum Note {
+    Invitation { link: String },
+    Password { link: String },
+    Address { link: String },
+    Share { by: String, file: String },
+    Upload { folder: String, file: String, link: String },
+    Mention { by: String, file: String, text: String, link: String },
+    AlarmRaised { host: u64, name: String, text: String, time: String },
+    AlarmOver { host: u64, name: String, time: String },
+    Test,
+}
+
+/// Plain text.
+pub struct Letter {
+    pub subject: String,
+    pub body: String,
+}
+
+pub struct Reader<'a> {
+    pub user: &'a str,
+    pub language: MailLanguage,
+    /// Where their browser reaches the web page.
+    pub origin: &'a str,
+}
+
+/// Returns the text as one line of `chars_max` characters at most, without the characters that reorder text.
+pub fn line(text: &str, chars_max: usize) -> String {
+    let harmless = |character: char| match character {
+        '\u{2028}' | '\u{2029}' => ' ',
+        '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => '\u{fffd}',
+        _ if character.is_control() => ' ',
+        _ => character,
+    };
+    let is_cut = text.chars().nth(chars_max).is_some();
+    text.chars().take(chars_max - usize::from(is_cut)).map(harmless).chain(is_cut.then_some('…')).collect()
+}
+
+impl Reader<'_> {
+    /// `more` events are only counted.
+    pub fn letter(&self, notes: &[Note], more: u64) -> Letter {
+        let origin = self.origin;
+        let mut paragraphs: Vec<Vec<String>> = notes.iter().map(|note| self.paragraph(note)).collect();
+        if more > 0 {
+            paragraphs.push(vec![
+                self.either(format!("Not listed: {more} more."), format!("그 밖에 {more}건이 더 있습니다.")),
+            ]);
+        }
+        let heading = paragraphs.first().and_then(|lines| lines.first());
+        // Mail programs would decode an encoded word (RFC 2047) that a name contains.
+        let mut subject = line(&heading.map_or("", String::as_str).replace("=?", "= ?"), SUBJECT_CHARS_MAX);
+        let others = if notes.is_empty() { 0 } else { notes.len() as u64 - 1 + more };
+        if others > 0 {
+            subject += &self.either(format!(" (and {others} more)"), format!(" 외 {others}건"));
+        }
+        let is_asked_for = matches!(
+            notes.first(),
+            Some(Note::Invitation { .. } | Note::Password { .. } | Note::Address { .. } | Note::Test)
+        );
+        if !is_asked_for {
+            let (english, korean) = ("Choose which mail you get:", "받을 메일을 선택할 수 있습니다:");
+            paragraphs.push(vec![self.either(english, korean), format!("{origin}/devices")]);
+        }
+        let text = |lines: &Vec<String>| lines.iter().map(|text| line(text, LINE_CHARS_MAX) + "\n").collect::<String>();
+        Letter { subject, body: paragraphs.iter().map(text).collect::<Vec<_>>().join("\n") }
+    }
+
+    fn either(&self, english: impl Into<String>, korean: impl Into<String>) -> String {
+        match self.language {
+            MailLanguage::English => english.into(),
+            MailLanguage::Korean => korean.into(),
+        }
+    }
+
+    /// The first line serves as a subject.
+    fn paragraph(&self, note: &Note) -> Vec<String> {
+        let (user, origin) = (self.user, self.origin);
+        let unasked =
+            || self.either("If you did not ask for this, do nothing.", "요청한 적이 없다면 이 메일을 무시하세요.");
+        match note {
+            Note::Invitation { link } => vec![
+                self.either("You are invited to Onggi", "Onggi에 초대되었습니다"),
+                self.either(
+                    format!("Your user name is {user}. Choose your password within seven days:"),
+                    format!("사용자 이름은 {user}입니다. 7일 안에 비밀번호를 정하세요:"),
+                ),
+                format!("{origin}{link}"),
+            ],
+            Note::Password { link } => vec![
+                self.either("Choose a new password", "새 비밀번호를 정하세요"),
+                self.either(
+                    format!("This link sets the password of {user}. It works once, within an hour:"),
+                    format!("{user} 계정의 비밀번호를 정하는 링크입니다. 한 시간 안에 한 번만 쓸 수 있습니다:"),
+                ),
+                format!("{origin}{link}"),
+                unasked(),
+            ],
+            Note::Address { link } => vec![
+                self.either("Confirm your address", "메일 주소를 확인하세요"),
+                self.either(
+                    format!("To get the mail of the user {user} at this address, open this link within a day:"),
+                    format!("{user} 계정의 메일을 이 주소로 받으려면 하루 안에 링크를 여세요:"),
+                ),
+                format!("{origin}{link}"),
+                unasked(),
+            ],
+            Note::Share { by, file } => vec![
+                self.either(
+                    format!("{by} shared “{file}” with you"),
+                    format!("{by} 님이 “{file}” 항목을 공유했습니다"),
+                ),
+                format!("{origin}/with-me"),
+            ],
+            Note::Upload { folder, file, link } => vec![
+                self.either(format!("New upload in “{folder}”"), format!("“{folder}” 폴더에 파일이 올라왔습니다")),
+                format!("> {file}"),
+                format!("{origin}{link}"),
+            ],
+            Note::Mention { by, file, text, link } => vec![
+                self.either(
+                    format!("{by} mentioned you on “{file}”"),
+                    format!("{by} 님이 “{file}”에서 나를 언급했습니다"),
+                ),
+                format!("> {text}"),
+                format!("{origin}{link}"),
+            ],
+            Note::AlarmRaised { host, name, text, time } => vec![
+                self.either(format!("Alarm on host {host}: {name}"), format!("장비 {host} 경보: {name}")),
+                format!("{time} {text}"),
+                format!("{origin}/server/cluster"),
+            ],
+            Note::AlarmOver { host, name, time } => vec![
+                self.either(format!("Alarm over on host {host}: {name}"), format!("장비 {host} 경보 해제: {name}")),
+                time.clone(),
+            ],
+            Note::Test => vec![
+                self.either("A test from Onggi", "Onggi 테스트 메일"),
+                self.either("Mail works. Its links lead here:", "메일이 전송됩니다. 링크는 이 주소로 연결됩니다:"),
+                format!("{origin}/"),
+            ],
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use onggi_metadata::mail::MailLanguage;
+
+    use crate::letter::{Note, Reader, SUBJECT_CHARS_MAX};
+
+    const ANN: Reader<'static> = Reader { user: "ann", language: MailLanguage::English, origin: "https://a.example" };
+
+    fn mention(file: &str, text: &str) -> Note {
+        Note::Mention { by: "ben".into(), file: file.into(), text: text.into(), link: "/drive".into() }
+    }
+
+    #[test]
+    fn names_stay_text() {
+        let letter = ANN.letter(&[mention("a\r\nBcc: \u{202e}=?utf-8?q?x?=", "see\nhttps://b.example")], 2);
+        assert_eq!(letter.subject, "ben mentioned you on “a  Bcc: \u{fffd}= ?utf-8?q?x?=” (and 2 more)");
+        let lines: Vec<&str> = letter.body.lines().skip(1).take(4).collect();
+        assert_eq!(lines, ["> see https://b.example", "https://a.example/drive", "", "Not listed: 2 more."]);
+    }
+
+    #[test]
+    fn every_mail_has_a_short_subject() {
+        assert_eq!(ANN.letter(&[mention(&"옹".repeat(255), "")], 0).subject.chars().count(), SUBJECT_CHARS_MAX);
+        assert_eq!(ANN.letter(&[], 5).subject, "Not listed: 5 more.");
+    }
+}

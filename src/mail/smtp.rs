@@ -1,0 +1,166 @@
+//! Hands one mail to the server of `[mail]`, on a connection of its own (RFC 5321, 3207 and 4954).
+//! Owns: whether a failure is the server's or the mail's.
+//! Invariant: where TLS is required, neither the password nor a mail is sent without it.
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use lettre::Message;
+use lettre::message::Mailbox;
+use lettre::message::header::{ContentType, HeaderName, HeaderValue};
+use lettre::transport::smtp::Error;
+use lettre::transport::smtp::authentication::{Credentials, Mechanism};
+use lettre::transport::smtp::client::{AsyncSmtpConnection, Certificate, TlsParameters};
+use lettre::transport::smtp::commands::{Data, Mail, Rcpt};
+use lettre::transport::smtp::extension::ClientId;
+use onggi_base::config::mail::{MailConfig, Security};
+use onggi_base::outside::{quoted, read_secret};
+use onggi_base::text::read_pem_file;
+use tokio::time::timeout;
+
+use crate::MailAddress;
+use crate::letter::{LINK_PAGE, Letter};
+
+// The library has a time limit only for connecting.
+const OPEN_TIME_MAX: Duration = Duration::from_secs(20);
+/// Long, because a server that scans the mail may have taken it already.
+const TRANSFER_TIME_MAX: Duration = Duration::from_secs(120);
+const QUIT_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// Each has a line for the operator.
+#[derive(Debug)]
+pub enum Failure {
+    /// The server takes no mail at all: it is down, or refuses TLS, the password or the sender.
+    Server(String),
+    /// This mail may be taken later.
+    Deferred(String),
+    Refused(String),
+}
+
+pub struct Smtp {
+    /// `HOST:PORT`
+    server: String,
+    /// Takes effect at once, unless `starts_plain`.
+    tls: Option<TlsParameters>,
+    starts_plain: bool,
+    /// The user, and the file with the password.
+    login: Option<(String, PathBuf)>,
+    from: Mailbox,
+    hello: ClientId,
+}
+
+impl Smtp {
+    /// Returns `None` if no server is set.
+    pub fn new(config: &MailConfig) -> Result<Option<Self>, String> {
+        let (Some(server), Some(origin)) = (&config.server, &config.web_origin) else { return Ok(None) };
+        let from = config.from.parse::<Mailbox>().ok().filter(|from| from.email.to_string().is_ascii());
+        let from = from.ok_or("`mail.from` must be like `onggi@example.com` or `Onggi <onggi@example.com>`")?;
+        let security = config.security.towards(server);
+        let host = server.host().trim_matches(['[', ']']);
+        let tls = (security != Security::Plain).then(|| tls_parameters(host, config)).transpose()?;
+        let login = config.password_file.clone().map(|file| (config.user.clone(), file));
+        let starts_plain = security != Security::Tls;
+        Ok(Some(Self { server: server.0.clone(), tls, starts_plain, login, from, hello: hello(&origin.0) }))
+    }
+
+    pub fn server(&self) -> &str {
+        &self.server
+    }
+
+    /// `id` is the same for each attempt with the same content, so that mail programs show a duplicate once.
+    pub async fn send(&self, to: &MailAddress, letter: Letter, id: &str) -> Result<(), Failure> {
+        let message = self.message(to, letter, id).map_err(Failure::Refused)?;
+        let opened = timeout(OPEN_TIME_MAX, self.open()).await.unwrap_or_else(|_| Err(silent(OPEN_TIME_MAX)));
+        let mut connection = opened.map_err(|why| Failure::Server(about(&self.server, &why)))?;
+        let sent = timeout(TRANSFER_TIME_MAX, transfer(&mut connection, to, &message)).await;
+        let _closed = timeout(QUIT_TIME_MAX, connection.abort()).await;
+        let error = match sent {
+            Ok(Ok(())) => return Ok(()),
+            Ok(Err(error)) => error,
+            Err(_) => return Err(Failure::Deferred(about(&to.text(), &silent(TRANSFER_TIME_MAX)))),
+        };
+        Err(match error.status().map(u16::from) {
+            // The server is closing, or wants TLS or a password first.
+            Some(421 | 530) => Failure::Server(about(&self.server, &error.to_string())),
+            Some(500..) => Failure::Refused(about(&to.text(), &error.to_string())),
+            _ => Failure::Deferred(about(&to.text(), &error.to_string())),
+        })
+    }
+
+    fn message(&self, to: &MailAddress, letter: Letter, id: &str) -> Result<Vec<u8>, String> {
+        // RFC 3834: no automatic replies.
+        let automatic = HeaderValue::new(HeaderName::new_from_ascii_str("Auto-Submitted"), "auto-generated".to_owned());
+        let message = Message::builder()
+            .from(self.from.clone())
+            .to(Mailbox::new(None, to.0.clone()))
+            .subject(letter.subject)
+            .message_id(Some(format!("<{id}@{}>", self.from.email.domain())))
+            .raw_header(automatic)
+            .header(ContentType::TEXT_PLAIN)
+            .body(letter.body);
+        message.map(|message| message.formatted()).map_err(|error| about(&to.text(), &error.to_string()))
+    }
+
+    /// Takes all steps that are the same for each mail.
+    async fn open(&self) -> Result<AsyncSmtpConnection, String> {
+        let at_once = self.tls.clone().filter(|_| !self.starts_plain);
+        let connecting = AsyncSmtpConnection::connect_tokio1(self.server.clone(), None, &self.hello, at_once, None);
+        let mut connection = connecting.await.map_err(reason)?;
+        if let Some(tls) = self.tls.clone().filter(|_| self.starts_plain) {
+            connection.starttls(tls, &self.hello).await.map_err(reason)?;
+        }
+        if let Some((user, file)) = &self.login {
+            let credentials = Credentials::new(user.clone(), read_secret(file).await?);
+            connection.auth(&[Mechanism::Plain, Mechanism::Login], &credentials).await.map_err(reason)?;
+        }
+        connection.command(Mail::new(Some(self.from.email.clone()), Vec::new())).await.map_err(reason)?;
+        Ok(connection)
+    }
+}
+
+async fn transfer(connection: &mut AsyncSmtpConnection, to: &MailAddress, message: &[u8]) -> Result<(), Error> {
+    connection.command(Rcpt::new(to.0.clone(), Vec::new())).await?;
+    connection.command(Data).await?;
+    connection.message(message).await.map(drop)
+}
+
+fn tls_parameters(host: &str, config: &MailConfig) -> Result<TlsParameters, String> {
+    let mut builder = TlsParameters::builder(host.to_owned());
+    if let Some(file) = &config.ca {
+        let unusable = |why: String| format!("`mail.ca`: cannot use {}: {why}", file.display());
+        let pem = read_pem_file(file).map_err(|error| unusable(error.to_string()))?;
+        let authority = Certificate::from_pem(pem.as_bytes()).map_err(|error| unusable(error.to_string()))?;
+        builder = builder.add_root_certificate(authority);
+    }
+    builder.build().map_err(reason)
+}
+
+/// Returns the host of the web page. Relays refuse `localhost`, and the names that containers have.
+fn hello(origin: &str) -> ClientId {
+    let authority = origin.split_once("://").map_or(origin, |(_, authority)| authority);
+    let host = match authority.strip_prefix('[') {
+        Some(rest) => rest.split(']').next(),
+        None => authority.split(':').next(),
+    };
+    let host = host.unwrap_or(authority);
+    match host.parse::<IpAddr>() {
+        Ok(IpAddr::V4(address)) => ClientId::Ipv4(address),
+        Ok(IpAddr::V6(address)) => ClientId::Ipv6(address),
+        Err(_) => ClientId::Domain(host.to_owned()),
+    }
+}
+
+fn reason(error: Error) -> String {
+    error.to_string()
+}
+
+fn silent(time: Duration) -> String {
+    format!("no response within {} s", time.as_secs())
+}
+
+/// A spam filter may quote the link that it dislikes, which is a secret.
+fn about(whom: &str, why: &str) -> String {
+    let words: Vec<&str> = why.split_whitespace().filter(|word| !word.contains(LINK_PAGE)).collect();
+    format!("{whom}: {}", quoted(&words.join(" ")))
+}

@@ -1,0 +1,73 @@
+//! Gathers the alarms of all hosts, for the mail to admins.
+//! Owns: which host does so: that of the system group's leader or, where nothing can be stored, the first that answers.
+
+use std::time::Duration;
+
+use onggi_admin::message::hosts::{Alarm, HostAnswer, HostQuestion, HostReport};
+use onggi_admin::router::System;
+use onggi_services::mail::alarms::{AlarmWatch, Sighting};
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use crate::host::Host;
+use crate::local_node::LocalNode;
+use crate::system::HostSystem;
+
+const PAUSE_MIN: Duration = Duration::from_millis(500);
+const PAUSE_MAX: Duration = Duration::from_secs(15);
+
+pub async fn watch(host: Host, stop: CancellationToken) {
+    if host.parts().config.mail.server.is_some() {
+        stop.run_until_cancelled(keep_looking(&host)).await;
+    }
+    // A task that ends by itself stops the process.
+    stop.cancelled().await;
+}
+
+async fn keep_looking(host: &Host) {
+    let delay = host.parts().config.mail.alarm_delay;
+    let mut watch = AlarmWatch::new(delay);
+    loop {
+        sleep((delay / 4).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+        let Some(node) = host.roster().serving() else { continue };
+        let seen = gather(&host.parts().system, &node).await;
+        if let Err(error) = watch.look(&node.services.mail, seen).await {
+            tracing::warn!(%error, "cannot store the mail about alarms; it is tried again");
+        }
+    }
+}
+
+/// Returns `None` if it is another host's turn.
+async fn gather(system: &HostSystem, node: &LocalNode) -> Option<Sighting> {
+    let leads = node.cluster.metadata().leads_system();
+    if !leads && !system.is_cut_off() && node.failure().is_none() {
+        return None;
+    }
+    let reports = system.ask_hosts(HostQuestion::Status).await;
+    let first = reports.iter().find(|report| report.answer.is_some())?.host;
+    (leads || node.host().is_some_and(|own| own.0 == first)).then(|| sighting(reports))
+}
+
+fn sighting(reports: Vec<HostReport>) -> Sighting {
+    let mut seen = Sighting::default();
+    for HostReport { host, web_address, is_up, answer, .. } in reports {
+        match answer {
+            Some(HostAnswer::Status(status)) => {
+                status.alarms.iter().for_each(|alarm| seen.fires(host, &name_of(alarm), &alarm.text));
+            }
+            _ => seen.does_not_answer(host),
+        }
+        if !is_up {
+            seen.fires(host, "OnggiNodeDown", &format!("{web_address} does not answer"));
+        }
+    }
+    seen
+}
+
+/// A second disk that fails is news, too. The text before the colon names the disk; the rest may change.
+fn name_of(alarm: &Alarm) -> String {
+    match alarm.text.split(": ").next().filter(|_| alarm.name.starts_with("OnggiDrive")) {
+        Some(disk) => format!("{}, {disk}", alarm.name),
+        None => alarm.name.clone(),
+    }
+}

@@ -1,0 +1,27 @@
+//! The checks of accounts that the mail service needs.
+
+use std::net::IpAddr;
+use std::time::Instant;
+
+use onggi_cluster::id::UserId;
+
+use crate::Secret;
+use crate::accounts::grants::manage;
+use crate::accounts::{AccountError, AccountService, Caller, Result};
+
+/// Returns the caller's user, if the caller may manage the account.
+pub(crate) fn manager(caller: &Caller) -> Result<UserId> {
+    Ok(manage(caller)?.principal.user)
+}
+
+impl AccountService {
+    pub(crate) async fn check_own_password(&self, caller: &Caller, password: Secret, address: IpAddr) -> Result<()> {
+        self.prove_again(caller.principal.user, &caller.principal.name, password, address).await.map(drop)
+    }
+
+    /// Counts a request that proves nothing against the budget of its address, like a wrong token.
+    pub(crate) fn count_stranger(&self, address: IpAddr) -> Result<()> {
+        let counted = self.failures.token_failed(address, Instant::now());
+        counted.map_err(|retry_after| AccountError::TooManyAttempts { retry_after })
+    }
+}

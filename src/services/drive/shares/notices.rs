@@ -1,0 +1,72 @@
+//! Tells people by mail of new shares, and of uploads to their drop links.
+//! Invariant: a share or an upload that was made does not fail for its mail.
+
+use onggi_base::percent::segment;
+use onggi_cluster::id::{EntryId, UserId};
+use onggi_cluster::metadata::tree::command::At;
+use onggi_cluster::metadata::tree::{LinkRole, MemberRole};
+
+use crate::Result;
+use crate::drive::actor::Actor;
+use crate::drive::entries::Entry;
+use crate::drive::shares::{LinkAccess, ShareService};
+use crate::mail::Notice;
+
+impl ShareService {
+    /// Sets a member, and tells them unless only their role changes.
+    pub(super) async fn set_and_tell(
+        &self,
+        actor: &Actor,
+        folder: EntryId,
+        user: UserId,
+        role: MemberRole,
+    ) -> Result<()> {
+        let is_news = self.mail.has_server()
+            && self.drive.members(actor, folder).await?.iter().all(|(member, _)| *member != user);
+        self.drive.set_member(actor, folder, user, role).await?;
+        if is_news {
+            self.tell_of_share(actor, folder, &[user]).await;
+        }
+        Ok(())
+    }
+
+    /// Tells these users, except the actor, that the actor has shared the entry with them.
+    pub async fn tell_of_share(&self, actor: &Actor, entry: EntryId, users: &[UserId]) {
+        if self.mail.has_server() {
+            warn_of(self.notify_all(actor, entry, users).await);
+        }
+    }
+
+    async fn notify_all(&self, actor: &Actor, entry: EntryId, users: &[UserId]) -> Result<()> {
+        let by = actor.member.as_ref().map_or(&actor.principal.name, |member| &member.name).clone();
+        let notice = Notice::Share { by, file: name_of(&self.drive.entry(actor, At::Entry(entry)).await?) };
+        for user in users {
+            if *user != actor.user() {
+                self.mail.notify(*user, notice.clone()).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Tells the owner of a drop link.
+    pub async fn tell_of_upload(&self, access: &LinkAccess, stored: &Entry) {
+        if access.link.role != LinkRole::Drop {
+            return;
+        }
+        let names: Vec<String> = access.top.path.split('/').map(|name| segment(name).to_string()).collect();
+        let link = format!("/drive{}", names.join("/"));
+        let notice = Notice::Upload { folder: name_of(&access.top), file: name_of(stored), link };
+        warn_of(self.mail.notify(access.owner().principal.user, notice).await);
+    }
+}
+
+/// The folders above it are not the reader's business.
+fn name_of(entry: &Entry) -> String {
+    entry.path.rsplit('/').next().filter(|name| !name.is_empty()).unwrap_or("/").to_owned()
+}
+
+fn warn_of(stored: Result<()>) {
+    if let Err(error) = stored {
+        tracing::warn!(%error, "cannot store a mail");
+    }
+}

@@ -1,0 +1,220 @@
+//! Mail service: people's addresses and choices, and the notices that they get (docs/mail.md).
+//! Owns: what is stored for later sending. Does not own: the limits (`apply`), words and SMTP (`onggi-mail`).
+//! Invariant: no request but an operator's test waits for the mail server. Links begin with `mail.web_origin`.
+
+pub mod alarms;
+mod links;
+mod sender;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use onggi_base::config::mail::MailConfig;
+use onggi_cluster::id::UserId;
+use onggi_cluster::metadata::limits::USER_NAME_CHARACTERS;
+use onggi_cluster::metadata::mail::query::{self, Recipient};
+use onggi_cluster::metadata::mail::{MailChange, MailKind, MailLanguage, MailNote};
+use onggi_cluster::metadata::master_keys::MasterKeys;
+use onggi_cluster::metadata::outcome::Refusal;
+use onggi_cluster::metadata::secret_box::SecretBox;
+use onggi_cluster::metadata::system_change::SystemChange;
+use onggi_mail::letter::{Note, line};
+use onggi_mail::smtp::Smtp;
+use onggi_storage_engine::format::Level;
+use parking_lot::Mutex;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use tokio::sync::Semaphore;
+
+use crate::accounts::{self, AccountService, Caller, by_mail};
+use crate::metadata_access::MetadataAccess;
+use crate::{Error, Result};
+
+pub use links::{Invitation, OpenedMailLink};
+pub use onggi_mail::MailAddress;
+pub use sender::{MailGauges, MailStatus};
+
+/// The name under which notes are sealed.
+const NOTE: &str = "note";
+
+const FILE_CHARS_MAX: usize = 255;
+const TEXT_CHARS_MAX: usize = 500;
+const LINK_BYTES_MAX: usize = 1000;
+const NOT_IN_LINKS: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>');
+
+/// Requests for a forgotten password that a node works on at once.
+const FORGOTTEN_MAX: usize = 64;
+
+/// What an operator has set. By default, there is no server.
+#[derive(Clone, Default)]
+pub struct MailOptions {
+    smtp: Option<Arc<Smtp>>,
+    /// Empty if it is not set, and then there is no server.
+    origin: String,
+}
+
+impl MailOptions {
+    pub fn new(config: &MailConfig) -> anyhow::Result<Self> {
+        let smtp = Smtp::new(config).map_err(anyhow::Error::msg)?.map(Arc::new);
+        Ok(Self { smtp, origin: config.web_origin.as_ref().map(|origin| origin.0.clone()).unwrap_or_default() })
+    }
+}
+
+/// What a person is told of. Each `link` is a path on the web port, and begins with `/`.
+#[derive(Clone, Debug)]
+pub enum Notice {
+    Share { by: String, file: String },
+    Upload { folder: String, file: String, link: String },
+    Mention { by: String, file: String, text: String, link: String },
+}
+
+/// A person's own view of their mail.
+pub struct OwnMail {
+    pub recipient: Recipient,
+    /// An address that waits for its confirmation.
+    pub pending: Option<String>,
+}
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct MailService {
+    options: MailOptions,
+    metadata: MetadataAccess,
+    accounts: AccountService,
+    secrets: Arc<SecretBox>,
+    forgotten: Arc<Semaphore>,
+    gauges: Arc<Mutex<MailGauges>>,
+}
+
+impl MailService {
+    pub(crate) fn new(
+        options: MailOptions,
+        metadata: MetadataAccess,
+        accounts: AccountService,
+        master_key: &MasterKeys,
+    ) -> Self {
+        let secrets = Arc::new(SecretBox::new(master_key.derived("onggi mail v1")));
+        let forgotten = Arc::new(Semaphore::new(FORGOTTEN_MAX));
+        Self { options, metadata, accounts, secrets, forgotten, gauges: Arc::default() }
+    }
+
+    pub fn has_server(&self) -> bool {
+        self.options.smtp.is_some()
+    }
+
+    /// Stores the notice for later sending. Does nothing without a server, without an address, or if the person has
+    /// turned the kind off.
+    pub async fn notify(&self, to: UserId, notice: Notice) -> Result<()> {
+        if !self.has_server() {
+            return Ok(());
+        }
+        let (kind, by, note) = notice.bounded();
+        if read_recipient(&self.metadata, to).await?.is_none_or(|to| to.address_for(kind).is_none()) {
+            return Ok(());
+        }
+        let note = MailNote { by: line(&by, USER_NAME_CHARACTERS), sealed: self.seal(&note)? };
+        commit(&self.metadata, MailChange::QueueNote { to, kind, note }).await
+    }
+
+    pub async fn address_of(&self, user: UserId) -> Result<Option<String>> {
+        Ok(read_recipient(&self.metadata, user).await?.and_then(|recipient| recipient.contact.address))
+    }
+
+    /// For an operator: without a confirmation.
+    pub async fn set_address(&self, user: UserId, address: Option<MailAddress>) -> Result<()> {
+        let address = address.as_ref().map(MailAddress::text);
+        commit(&self.metadata, MailChange::SetMailAddress { user, address, is_managed: false }).await
+    }
+
+    pub async fn own_mail(&self, caller: &Caller) -> accounts::Result<OwnMail> {
+        let (user, now_ms) = (by_mail::manager(caller)?, self.metadata.now_ms());
+        let own = self.metadata.read_system(move |view| {
+            let Some(recipient) = query::recipient(view, user)? else { return Ok(None) };
+            let link = query::mail_link(view, &recipient, MailKind::Address)?;
+            let pending = link.filter(|link| now_ms < link.expires_ms).map(|link| link.address);
+            Ok(Some(OwnMail { recipient, pending }))
+        });
+        Ok(own.await?.ok_or(Error::Refused(Refusal::NoSuchUser))?)
+    }
+
+    /// `None` keeps a choice.
+    pub async fn choose(
+        &self,
+        caller: &Caller,
+        language: Option<MailLanguage>,
+        muted: Option<Vec<MailKind>>,
+    ) -> accounts::Result<()> {
+        let user = by_mail::manager(caller)?;
+        Ok(commit(&self.metadata, MailChange::ChooseMail { user, language, muted }).await?)
+    }
+
+    fn seal(&self, note: &Note) -> Result<Bytes> {
+        let text = serde_json::to_vec(note).map_err(|error| Error::Secret(error.into()))?;
+        Ok(self.secrets.seal(NOTE, &text)?)
+    }
+
+    fn unseal(&self, sealed: &[u8]) -> Option<Note> {
+        serde_json::from_slice(&self.secrets.open(NOTE, sealed).ok()?).ok()
+    }
+}
+
+/// Takes the address that an identity provider or a directory has for a person, who then cannot change it. Writes
+/// nothing if it is known, is no address, or while some node has an older release.
+pub(crate) async fn follow_address(metadata: &MetadataAccess, user: UserId, address: &str) -> Result<()> {
+    let Ok(address) = MailAddress::parse(address) else { return Ok(()) };
+    let address = Some(address.text());
+    let known = read_recipient(metadata, user).await?;
+    let is_news = known.is_some_and(|known| !known.contact.is_managed || known.contact.address != address);
+    if !is_news || metadata.require_level(Level(3)).await.is_err() {
+        return Ok(());
+    }
+    commit(metadata, MailChange::SetMailAddress { user, address, is_managed: true }).await
+}
+
+async fn read_recipient(metadata: &MetadataAccess, user: UserId) -> Result<Option<Recipient>> {
+    metadata.read_system(move |view| query::recipient(view, user)).await
+}
+
+async fn commit(metadata: &MetadataAccess, change: MailChange) -> Result<()> {
+    metadata.require_level(Level(3)).await?;
+    metadata.commit_system(SystemChange::ChangeMail(change)).await.map(drop)
+}
+
+impl Notice {
+    /// Returns its kind, who has caused it, and a note that fits the outbox.
+    fn bounded(self) -> (MailKind, String, Note) {
+        let name = |name: &str| line(name, FILE_CHARS_MAX);
+        match self {
+            Self::Share { by, file } => {
+                let note = Note::Share { by: name(&by), file: name(&file) };
+                (MailKind::Shares, by, note)
+            }
+            // Visitors have no names, so all uploads to one folder count together.
+            Self::Upload { folder, file, link } => {
+                let note = Note::Upload { folder: name(&folder), file: name(&file), link: own_link(&link) };
+                (MailKind::Uploads, folder, note)
+            }
+            Self::Mention { by, file, text, link } => {
+                let (text, link) = (line(&text, TEXT_CHARS_MAX), own_link(&link));
+                let note = Note::Mention { by: name(&by), file: name(&file), text, link };
+                (MailKind::Mentions, by, note)
+            }
+        }
+    }
+}
+
+/// Without its slash, a path would continue the name of the host.
+fn own_link(link: &str) -> String {
+    let link = utf8_percent_encode(link, NOT_IN_LINKS).to_string();
+    if link.starts_with('/') && link.len() <= LINK_BYTES_MAX { link } else { "/".to_owned() }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::mail::own_link;
+
+    #[test]
+    fn a_link_stays_on_this_server() {
+        assert_eq!(own_link("/drive/a b%20é?preview=/x"), "/drive/a%20b%20%C3%A9?preview=/x");
+        assert_eq!([".other.example/", "@other.example", &"/a".repeat(501)].map(own_link), ["/"; 3]);
+    }
+}

@@ -1,0 +1,150 @@
+//! Tells admins when an alarm is raised, and when it is over.
+//! Owns: comparing what fires with what was announced. Does not own: the alarms, and which host compares (node).
+//! Invariant: an alarm of a host that does not answer is not over.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use onggi_base::http::timestamp::iso_8601;
+use onggi_cluster::metadata::mail::{AlarmNews, MailChange, MailKind, query};
+use onggi_mail::letter::{Note, line};
+use onggi_mail::smtp::Failure;
+use onggi_storage_engine::format::Level;
+
+use crate::mail::{FILE_CHARS_MAX, MailService, TEXT_CHARS_MAX, commit};
+use crate::{Result, fresh};
+
+/// The others follow at the next look.
+const CHANGES_PER_LOOK: usize = 50;
+
+/// A host, and a name that is the same for as long as the alarm fires.
+type Alarm = (u64, String);
+
+/// The alarms of all hosts at one time.
+#[derive(Default)]
+pub struct Sighting {
+    firing: BTreeMap<Alarm, String>,
+    silent: BTreeSet<u64>,
+}
+
+impl Sighting {
+    pub fn fires(&mut self, host: u64, name: &str, text: &str) {
+        self.firing.entry((host, line(name, FILE_CHARS_MAX))).or_insert_with(|| line(text, TEXT_CHARS_MAX));
+    }
+
+    pub fn does_not_answer(&mut self, host: u64) {
+        self.silent.insert(host);
+    }
+}
+
+pub struct AlarmWatch {
+    delay: Duration,
+    /// Since when each alarm differs from what was announced.
+    differing: BTreeMap<Alarm, Instant>,
+    /// Mailed past the outbox, and not on record yet.
+    told: BTreeSet<Alarm>,
+}
+
+impl AlarmWatch {
+    /// A change is announced when it has lasted for `delay`.
+    pub fn new(delay: Duration) -> Self {
+        Self { delay, differing: BTreeMap::new(), told: BTreeSet::new() }
+    }
+
+    /// `seen` is `None` while another host watches.
+    pub async fn look(&mut self, mail: &MailService, seen: Option<Sighting>) -> Result<()> {
+        self.record_told(mail).await;
+        let Some(seen) = seen.filter(|_| mail.metadata.level() >= Level(3)) else {
+            self.differing.clear();
+            return Ok(());
+        };
+        let state = mail.metadata.read_system_as_known_here(query::mail_state).await?;
+        let announced: BTreeSet<Alarm> = state.alarms.into_iter().chain(self.told.clone()).collect();
+        let (mut news, mut raised, mut notes) = (Vec::new(), Vec::new(), Vec::new());
+        for alarm in self.lasting_changes(&announced, &seen, Instant::now()) {
+            let (host, name, time) = (alarm.0, alarm.1.clone(), iso_8601(fresh::unix_ms()));
+            let text = seen.firing.get(&alarm).cloned();
+            let is_raised = text.is_some();
+            let note = match text {
+                Some(text) => Note::AlarmRaised { host, name, text, time },
+                None => Note::AlarmOver { host, name, time },
+            };
+            news.push(AlarmNews { host, name: alarm.1.clone(), is_raised, sealed: Some(mail.seal(&note)?) });
+            if is_raised {
+                raised.push(alarm);
+                notes.push(note);
+            }
+        }
+        if news.is_empty() {
+            return Ok(());
+        }
+        let stored = commit(&mail.metadata, MailChange::AnnounceAlarms { news }).await;
+        // The worst alarms are those during which nothing can be stored.
+        if stored.is_err() && !notes.is_empty() && tell_at_once(mail, &notes).await? {
+            self.told.extend(raised);
+        }
+        stored
+    }
+
+    /// Puts the alarms on record, so that their end is announced.
+    async fn record_told(&mut self, mail: &MailService) {
+        let mut news = Vec::new();
+        for (host, name) in self.told.clone() {
+            news.push(AlarmNews { host, name, is_raised: true, sealed: None });
+        }
+        if !news.is_empty() && commit(&mail.metadata, MailChange::AnnounceAlarms { news }).await.is_ok() {
+            self.told.clear();
+        }
+    }
+
+    fn lasting_changes(&mut self, announced: &BTreeSet<Alarm>, seen: &Sighting, now: Instant) -> Vec<Alarm> {
+        let raised = seen.firing.keys().filter(|alarm| !announced.contains(*alarm));
+        let over =
+            announced.iter().filter(|alarm| !seen.firing.contains_key(*alarm) && !seen.silent.contains(&alarm.0));
+        let before = std::mem::take(&mut self.differing);
+        self.differing =
+            raised.chain(over).map(|alarm| (alarm.clone(), before.get(alarm).copied().unwrap_or(now))).collect();
+        let lasting = self.differing.iter().filter(|(_, since)| now.duration_since(**since) >= self.delay);
+        lasting.map(|(alarm, _)| alarm.clone()).take(CHANGES_PER_LOOK).collect()
+    }
+}
+
+/// Mails the admins past the outbox. Returns false if the server takes no mail.
+async fn tell_at_once(mail: &MailService, notes: &[Note]) -> Result<bool> {
+    let Some(smtp) = &mail.options.smtp else { return Ok(false) };
+    for admin in mail.metadata.read_system_as_known_here(query::alarm_recipients).await? {
+        let (address, id) = (admin.address_for(MailKind::Alarms).unwrap_or(""), format!("{:x}", fresh::random()));
+        match mail.send_notes(smtp, &admin, address, notes, 0, &id).await {
+            Ok(()) => {}
+            Err(Failure::Server(_)) => return Ok(false),
+            Err(Failure::Deferred(why) | Failure::Refused(why)) => tracing::warn!(why, "an alarm was not mailed"),
+        }
+    }
+    Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::time::{Duration, Instant};
+
+    use crate::mail::alarms::{AlarmWatch, Sighting};
+
+    #[test]
+    fn only_a_change_that_lasts_counts_and_silence_ends_nothing() {
+        let (mut watch, start) = (AlarmWatch::new(Duration::from_secs(60)), Instant::now());
+        let announced = BTreeSet::from([(2, "Full".to_owned()), (3, "Full".to_owned())]);
+        let mut hosts_at = |seconds: u64, fires: bool| {
+            let mut seen = Sighting::default();
+            seen.does_not_answer(3);
+            if fires {
+                seen.fires(1, "Full", "the disk is full");
+            }
+            let changes = watch.lasting_changes(&announced, &seen, start + Duration::from_secs(seconds));
+            changes.into_iter().map(|(host, _)| host).collect::<Vec<u64>>()
+        };
+        assert!(hosts_at(0, true).is_empty() && hosts_at(30, false).is_empty());
+        assert_eq!(hosts_at(60, true), [2]);
+        assert_eq!(hosts_at(120, true), [1, 2]);
+    }
+}

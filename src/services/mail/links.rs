@@ -1,0 +1,197 @@
+//! Secret links: invitations, forgotten passwords and new addresses.
+//! Owns: their tokens, which are base64url of 32 random bytes and the user's name. Does not own: how long a link is
+//! valid (`apply`).
+//! Invariant: a link signs nobody in. Who asks for a forgotten password learns nothing about the user.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use onggi_cluster::id::UserId;
+use onggi_cluster::metadata::account::{self, TokenHash};
+use onggi_cluster::metadata::mail::query::{self, Recipient};
+use onggi_cluster::metadata::mail::{MailChange, MailKind, MailLanguage};
+use onggi_cluster::metadata::outcome::Refusal;
+use onggi_mail::MailAddress;
+use onggi_mail::letter::{LINK_PAGE, Note};
+use onggi_storage_engine::env::spawn;
+use sha2::{Digest, Sha256};
+
+use crate::accounts::identity::NewUser;
+use crate::accounts::{AccountError, Caller, Result, check_password, user_name};
+use crate::mail::{MailService, commit};
+use crate::{Error, Secret, fresh};
+
+const RANDOM_BYTES: usize = 32;
+
+const ENDED: &str = "the link has expired, or was used or replaced: ask for a new one";
+const NO_SERVER: &str = "this server sends no mail";
+
+pub struct Invitation {
+    pub user: NewUser,
+    pub address: MailAddress,
+    pub language: MailLanguage,
+}
+
+pub struct OpenedMailLink {
+    pub kind: MailKind,
+    pub name: String,
+    pub address: String,
+    user: UserId,
+}
+
+/// Returns a link without the origin, and the hash of its token.
+fn new_link(name: &str) -> (String, TokenHash) {
+    let mut random = [0; RANDOM_BYTES];
+    fresh::fill(&mut random);
+    let token = URL_SAFE_NO_PAD.encode([&random[..], name.as_bytes()].concat());
+    (format!("{LINK_PAGE}{token}"), hash(&token))
+}
+
+fn hash(token: &str) -> TokenHash {
+    Sha256::digest(token).into()
+}
+
+fn name_in(token: &str) -> Option<String> {
+    String::from_utf8(URL_SAFE_NO_PAD.decode(token).ok()?.get(RANDOM_BYTES..)?.to_vec()).ok()
+}
+
+fn of_refusal(error: Error) -> AccountError {
+    match error {
+        Error::Refused(Refusal::NoSuchMailLink) => AccountError::Invalid(ENDED),
+        Error::Refused(Refusal::TooManyMails { wait_ms }) => {
+            AccountError::TooManyAttempts { retry_after: Duration::from_millis(wait_ms) }
+        }
+        error => AccountError::Service(error),
+    }
+}
+
+impl MailService {
+    /// Returns the user's name and, without a server, the link to pass on. That is only a path if `mail.web_origin` is
+    /// not set either.
+    pub async fn invite(&self, invitation: Invitation) -> crate::Result<(String, Option<Secret>)> {
+        let Invitation { user: NewUser { name, admin, quota_bytes }, address, language } = invitation;
+        let typed = name.clone();
+        let known = self.metadata.read_system(move |view| {
+            let is_taken = user_name::is_respelling(view, &typed)?;
+            Ok((user_name::find(view, &typed)?, is_taken))
+        });
+        let name = match known.await? {
+            (Some(known), _) => known.name,
+            (None, true) => return Err(Error::Refused(Refusal::UserExists)),
+            (None, false) => name,
+        };
+        let (link, token) = new_link(&name);
+        let passed_on = (!self.has_server()).then(|| Secret::new(format!("{}{link}", self.options.origin)));
+        let sealed = self.has_server().then(|| self.seal(&Note::Invitation { link })).transpose()?;
+        let address = address.text();
+        let change =
+            MailChange::InviteUser { name: name.clone(), admin, quota_bytes, address, language, token, sealed };
+        commit(&self.metadata, change).await?;
+        Ok((name, passed_on))
+    }
+
+    /// Returns before it has looked for the user, so that neither the answer nor its time tells whether there is one.
+    pub fn forgot_password(&self, name: String, from: IpAddr) -> Result<()> {
+        if !self.has_server() {
+            return Err(AccountError::Invalid(NO_SERVER));
+        }
+        self.accounts.count_stranger(from)?;
+        let permit = self.forgotten.clone().try_acquire_owned().map_err(|_| AccountError::Busy)?;
+        let service = self.clone();
+        spawn(async move {
+            match service.mail_password_link(name, from).await {
+                Ok(()) | Err(Error::Refused(_)) => {}
+                Err(error) => tracing::warn!(%error, "cannot store the mail for a forgotten password"),
+            }
+            drop(permit);
+        });
+        Ok(())
+    }
+
+    async fn mail_password_link(&self, name: String, from: IpAddr) -> crate::Result<()> {
+        let found = self.metadata.read_system(move |view| match user_name::find(view, &name)? {
+            Some(user) => query::recipient(view, user.id),
+            None => Ok(None),
+        });
+        let Some(to) = found.await?.filter(|to| to.may_have_link(MailKind::Password)) else { return Ok(()) };
+        let Some(address) = to.contact.address.clone() else { return Ok(()) };
+        self.mail_link(&to, MailKind::Password, address).await?;
+        audit(&to.user.name, from, "ask for a link to set the password");
+        Ok(())
+    }
+
+    async fn mail_link(&self, to: &Recipient, kind: MailKind, address: String) -> crate::Result<()> {
+        let (link, token) = new_link(&to.user.name);
+        let note = if kind == MailKind::Address { Note::Address { link } } else { Note::Password { link } };
+        let (user, sign_ins, sealed) = (to.user.id, to.sign_ins, self.seal(&note)?);
+        commit(&self.metadata, MailChange::SendMailLink { user, kind, address, sign_ins, token, sealed }).await
+    }
+
+    /// Mails a link to the new address, or removes the present one. Where an address leads to a new password, this
+    /// needs the password: otherwise a stolen session would be enough to take the account.
+    pub async fn change_own_address(
+        &self,
+        caller: &Caller,
+        address: Option<&str>,
+        password: Secret,
+        from: IpAddr,
+    ) -> Result<()> {
+        let own = self.own_mail(caller).await?.recipient;
+        let address = address.map(MailAddress::parse).transpose().map_err(AccountError::Invalid)?;
+        if own.contact.is_managed {
+            return Err(AccountError::Denied("your address comes from the identity provider or the directory"));
+        }
+        if address.is_some() && !self.has_server() {
+            return Err(AccountError::Invalid(NO_SERVER));
+        }
+        if own.is_local {
+            self.accounts.check_own_password(caller, password, from).await?;
+        }
+        let Some(address) = address else {
+            self.set_address(own.user.id, None).await?;
+            audit(&own.user.name, from, "remove the mail address");
+            return Ok(());
+        };
+        self.mail_link(&own, MailKind::Address, address.text()).await.map_err(of_refusal)
+    }
+
+    /// Does not use the link up, because mail scanners open links, too.
+    pub async fn open_link(&self, token: &Secret, from: IpAddr) -> Result<OpenedMailLink> {
+        let (name, token) = (name_in(token.expose()).unwrap_or_default(), hash(token.expose()));
+        let now_ms = self.metadata.now_ms();
+        let opened = self.metadata.read_system(move |view| {
+            let Some(user) = account::query::user_by_name(view, &name)? else { return Ok(None) };
+            let Some(of) = query::recipient(view, user.id)? else { return Ok(None) };
+            let Some((kind, link)) = query::usable_link(view, &of, &token, now_ms)? else { return Ok(None) };
+            Ok(Some(OpenedMailLink { kind, name: user.name, address: link.address, user: user.id }))
+        });
+        match opened.await? {
+            Some(opened) => Ok(opened),
+            None => self.accounts.count_stranger(from).and(Err(AccountError::Invalid(ENDED))),
+        }
+    }
+
+    /// Sets the password, or confirms the address, for which `password` is not needed.
+    pub async fn use_link(&self, token: &Secret, password: Secret, from: IpAddr) -> Result<()> {
+        let OpenedMailLink { kind, name, user, .. } = self.open_link(token, from).await?;
+        let (password, action) = match kind {
+            MailKind::Address => (None, "confirm the mail address"),
+            _ => {
+                check_password(&name, &password)?;
+                (Some(self.accounts.hash_password(password).await?), "set the password by a link")
+            }
+        };
+        let used =
+            commit(&self.metadata, MailChange::UseMailLink { user, token: hash(token.expose()), password }).await;
+        self.accounts.forget_callers();
+        used.map_err(of_refusal)?;
+        audit(&name, from, action);
+        Ok(())
+    }
+}
+
+fn audit(user: &str, address: IpAddr, action: &'static str) {
+    tracing::info!(target: "onggi::audit", %user, %address, action, "account changed");
+}

@@ -1,0 +1,180 @@
+//! Sends the outbox, on the node that leads the system group, and tells operators how that goes.
+//! Invariant: a mail leaves the outbox only after the server has answered for it, so a crash may send it twice.
+
+use std::time::Duration;
+
+use onggi_cluster::MetadataClient;
+use onggi_cluster::id::UserId;
+use onggi_cluster::metadata::mail::query::{self, Recipient};
+use onggi_cluster::metadata::mail::{
+    MailChange, MailKind, MailLanguage, MailResult, MailStateRecord, QueuedMailRecord,
+};
+use onggi_cluster::metadata::view::MetadataView;
+use onggi_mail::MailAddress;
+use onggi_mail::letter::{Note, Reader};
+use onggi_mail::smtp::{Failure, Smtp};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::mail::{MailService, commit};
+use crate::{Result, fresh};
+
+/// Time between two looks at the outbox. It doubles while nothing can be sent.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+const MAILS_PER_LOOK: usize = 100;
+/// Less than clients of the admin API wait.
+const TEST_TIME_MAX: Duration = Duration::from_secs(25);
+
+/// All are 0 on a node that does not send.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MailGauges {
+    pub waiting: u64,
+    /// How long ago the oldest mail should have been sent.
+    pub late_seconds: u64,
+    pub refused: u64,
+}
+
+pub struct MailStatus {
+    pub server: Option<String>,
+    pub waiting: u64,
+    pub late_seconds: u64,
+    /// Why mail waits.
+    pub problem: Option<String>,
+    pub state: MailStateRecord,
+}
+
+/// A mail, with its user and address unless it is obsolete.
+type Addressed = (QueuedMailRecord, Option<(Recipient, String)>);
+
+impl MailService {
+    pub fn gauges(&self) -> MailGauges {
+        *self.gauges.lock()
+    }
+
+    pub async fn status(&self) -> Result<MailStatus> {
+        let now_ms = self.metadata.now_ms();
+        let read =
+            self.metadata.read_system(move |view| Ok((query::backlog(view, now_ms, 0)?, query::mail_state(view)?)));
+        let (backlog, state) = read.await?;
+        Ok(MailStatus {
+            server: self.options.smtp.as_ref().map(|smtp| smtp.server().to_owned()),
+            waiting: backlog.waiting,
+            late_seconds: backlog.late_ms / 1000,
+            problem: state.problem.clone().or(backlog.problem).filter(|_| backlog.waiting > 0),
+            state,
+        })
+    }
+
+    /// Sends a mail from this node at once, past the outbox. The error says why it was not taken.
+    pub async fn send_test(&self, to: &MailAddress) -> Result<(), String> {
+        let smtp = self.options.smtp.as_ref().ok_or("there is no mail server: set `mail.server`")?;
+        let reader = Reader { user: "", language: MailLanguage::English, origin: &self.options.origin };
+        let id = format!("{:x}", fresh::random());
+        match timeout(TEST_TIME_MAX, smtp.send(to, reader.letter(&[Note::Test], 0), &id)).await {
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(Failure::Server(why) | Failure::Deferred(why) | Failure::Refused(why))) => Err(why),
+            Err(_) => Err(format!("{}: no response within {} s", smtp.server(), TEST_TIME_MAX.as_secs())),
+        }
+    }
+
+    pub async fn run(self, cluster: MetadataClient, stop: CancellationToken) {
+        if let Some(smtp) = &self.options.smtp {
+            stop.run_until_cancelled(self.keep_sending(smtp, &cluster)).await;
+        }
+    }
+
+    async fn keep_sending(&self, smtp: &Smtp, cluster: &MetadataClient) {
+        let (mut pause, mut unsettled) = (PAUSE_MIN, None);
+        loop {
+            sleep(pause).await;
+            let goes_on = self.look(smtp, cluster, &mut unsettled).await.unwrap_or_else(|error| {
+                tracing::warn!(%error, "cannot read or change the outbox of mail; it is tried again");
+                false
+            });
+            pause = if goes_on { PAUSE_MIN } else { PAUSE_MAX.min(2 * pause) };
+        }
+    }
+
+    /// Sends what is due. Returns false if the server takes no mail.
+    async fn look(&self, smtp: &Smtp, cluster: &MetadataClient, unsettled: &mut Option<MailChange>) -> Result<bool> {
+        self.settle(unsettled).await?;
+        if !cluster.leads_system() {
+            *self.gauges.lock() = MailGauges::default();
+            return Ok(true);
+        }
+        let now_ms = self.metadata.now_ms();
+        let read = self.metadata.read_system_as_known_here(move |view| {
+            Ok((query::backlog(view, now_ms, MAILS_PER_LOOK)?, query::mail_state(view)?))
+        });
+        let (backlog, state) = read.await?;
+        *self.gauges.lock() =
+            MailGauges { waiting: backlog.waiting, late_seconds: backlog.late_ms / 1000, refused: state.refused };
+        for (to, kind) in backlog.due {
+            // The read is linearizable, so a leader that was cut off sends nothing more.
+            let read = self.metadata.read_system(move |view| addressed(view, to, kind)).await?;
+            let Some((mail, recipient)) = read.filter(|_| cluster.leads_system()) else { continue };
+            let result = match recipient {
+                None => MailResult::Obsolete,
+                Some((recipient, address)) => match self.send(smtp, &mail, &recipient, &address).await {
+                    Ok(()) => MailResult::Sent,
+                    Err(Failure::Deferred(why)) => MailResult::Deferred(why),
+                    Err(Failure::Refused(why)) => {
+                        tracing::warn!(why, "the mail server has refused a mail");
+                        MailResult::Refused(why)
+                    }
+                    Err(Failure::Server(problem)) => {
+                        tracing::warn!(why = problem, "the mail server takes no mail; it is tried again");
+                        commit(&self.metadata, MailChange::ReportMailProblem { problem }).await?;
+                        return Ok(false);
+                    }
+                },
+            };
+            let (number, notes, more) = (mail.number, mail.notes.len() as u32, mail.more);
+            *unsettled = Some(MailChange::SettleMail { to, kind, number, notes, more, result });
+            self.settle(unsettled).await?;
+        }
+        Ok(true)
+    }
+
+    /// Nothing is sent until the last result is stored: on a full disk, the same mail would go out again and again.
+    async fn settle(&self, unsettled: &mut Option<MailChange>) -> Result<()> {
+        if let Some(change) = unsettled.clone() {
+            commit(&self.metadata, change).await?;
+        }
+        *unsettled = None;
+        Ok(())
+    }
+
+    async fn send(&self, smtp: &Smtp, mail: &QueuedMailRecord, to: &Recipient, address: &str) -> Result<(), Failure> {
+        let notes: Option<Vec<Note>> = mail.notes.iter().map(|note| self.unseal(&note.sealed)).collect();
+        let notes = notes.ok_or_else(|| Failure::Deferred(format!("{address}: the mail cannot be decrypted")))?;
+        let id = format!("{:x}.{}", mail.number, notes.len() as u64 + mail.more);
+        self.send_notes(smtp, to, address, &notes, mail.more, &id).await
+    }
+
+    pub(super) async fn send_notes(
+        &self,
+        smtp: &Smtp,
+        to: &Recipient,
+        address: &str,
+        notes: &[Note],
+        more: u64,
+        id: &str,
+    ) -> Result<(), Failure> {
+        let parsed = MailAddress::parse(address).map_err(|why| Failure::Refused(why.to_owned()))?;
+        let reader = Reader { user: &to.user.name, language: to.contact.language, origin: &self.options.origin };
+        smtp.send(&parsed, reader.letter(notes, more), id).await
+    }
+}
+
+/// Whether the user gets the mail is decided again, because it may have waited for days.
+fn addressed(view: &dyn MetadataView, to: UserId, kind: MailKind) -> onggi_cluster::Result<Option<Addressed>> {
+    let Some(mail) = query::queued_mail(view, to, kind)? else { return Ok(None) };
+    let Some(recipient) = query::recipient(view, to)? else { return Ok(Some((mail, None))) };
+    let address = match kind.is_link() {
+        true => query::mail_link(view, &recipient, kind)?.map(|link| link.address),
+        false => recipient.address_for(kind).map(str::to_owned),
+    };
+    Ok(Some((mail, address.map(|address| (recipient, address)))))
+}
