@@ -16,14 +16,16 @@
   import { managing, t } from './words/words'
 
   const route = $derived(router.route)
-  // Visitors with a share link have no session.
-  if (router.route.page !== 'share') void session.ask()
+  // Visitors with a share link or a mailed one have no session.
+  if (router.route.page !== 'share' && router.route.page !== 'mail') void session.ask()
 </script>
 
 {#snippet failed(error: unknown)}<p role="alert">{inWords(error)}</p>{/snippet}
 
 {#if route.page === 'share'}
   <Share token={route.token} />
+{:else if route.page === 'mail'}
+  {#await managing(import('./pages/MailLink.svelte')) then { default: MailLink }}<MailLink />{:catch error}{@render failed(error)}{/await}
 {:else if session.state.is === 'out'}
   <SignIn />
 {:else if session.state.is === 'in'}
@@ -57,6 +59,7 @@
       {#await import('./pages/Shared.svelte') then { default: Shared }}<Shared />{:catch error}{@render failed(error)}{/await}
     {:else if route.page === 'devices'}
       {#await managing(import('./pages/Devices.svelte')) then { default: Devices }}<Devices {user} />{:catch error}{@render failed(error)}{/await}
+      {#await managing(import('./pages/Devices.svelte')) then { default: Devices }}<Devices />{:catch error}{@render failed(error)}{/await}
     {:else if (route.page === 'server' || route.page === 'overview') && !admin}
       <Page title={t('nav_server')}><p role="alert">{t('server_denied')}</p></Page>
     {:else if route.page === 'overview'}

@@ -16,6 +16,7 @@ export interface Second {
 export const signIn = (user: string, password: string, second?: Second) => call<ConsoleSession>('POST', '/console/session', { user, password, ...second })
 /** The name of the identity provider, or `null` if there is no single sign-on. */
 export const provider = async () => (await call<{ name: string | null }>('GET', '/oauth2/provider')).name
+export const sendsMail = async () => (await call<{ available: boolean }>('GET', '/account/mail/server')).available
 export const signOut = () => call('DELETE', '/console/session')
 
 /** Returns `null` if nobody is signed in. */

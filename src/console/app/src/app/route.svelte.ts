@@ -19,6 +19,7 @@ export type Route =
   | { page: 'connect'; bucket: string }
   | { page: 'buckets' | 'recent' | 'starred' | 'photos' | 'trash' | 'with-me' | 'shared' | 'devices' }
   | { page: 'overview' }
+  | { page: 'mail' }
   | { page: 'server'; tab: ServerTab }
   /** `of`: the IAM user or group that is open. */
   | { page: 'access'; of?: { kind: 'User' | 'Group'; name: string } }
@@ -46,6 +47,7 @@ export function routeOf(pathname: string, search: string): Route {
     case 'with-me':
     case 'shared':
     case 'devices':
+    case 'mail':
     case 'overview':
       return { page: first }
     case 'server':

@@ -9,6 +9,7 @@
   import OwnFactors from '../factors/OwnFactors.svelte'
   import SecondStep from '../factors/SecondStep.svelte'
   import { attempt } from '../folder/actions'
+  import OwnMail from '../panels/OwnMail.svelte'
   import Button from '../ui/Button.svelte'
   import Card from '../ui/Card.svelte'
   import Dialog from '../ui/Dialog.svelte'
@@ -87,6 +88,7 @@
       {/each}
     </ul>
   </Card>
+  <OwnMail />
   <Card title={t('passwords_title')}>
     <p>{t('passwords_text')}</p>
     {#if created}

@@ -6,6 +6,7 @@
   import Cluster from '../server/Cluster.svelte'
   import Directory from '../server/Directory.svelte'
   import { safetyOf, troublesOf } from '../server/health'
+  import Mail from '../server/Mail.svelte'
   import RateLimits from '../server/RateLimits.svelte'
   import Requests from '../server/Requests.svelte'
   import Targets from '../server/Targets.svelte'
@@ -52,6 +53,7 @@
     {/if}
     <Users />
     <Directory />
+    <Mail />
     <Targets />
     <RateLimits />
   {/if}

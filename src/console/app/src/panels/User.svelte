@@ -13,6 +13,7 @@
   import { t } from '../words/words'
   import AccessKeys from './AccessKeys.svelte'
   import Usage from './Usage.svelte'
+  import UserMail from './UserMail.svelte'
 
   type Props = { user: admin.User; buckets: string[]; close: () => void; changed: () => Promise<unknown>; remove: () => void }
   const { user, buckets, close, changed, remove }: Props = $props()
@@ -43,6 +44,7 @@
     <SizeField label={t('user_quota')} bind:bytes={quota} />
     <Button type="submit">{t('save')}</Button>
   </ShortForm>
+  <UserMail name={user.name} />
   <ShortForm submit={setPassword}>
     <Field label={t('password_new')} type="password" autocomplete="new-password" required bind:value={password} />
     <Button type="submit">{t('password_change')}</Button>

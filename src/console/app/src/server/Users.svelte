@@ -5,6 +5,7 @@
   import FactorDemand from '../factors/FactorDemand.svelte'
   import BucketQuota from '../panels/BucketQuota.svelte'
   import DeleteUser from '../panels/DeleteUser.svelte'
+  import Invite from '../panels/Invite.svelte'
   import NewUser from '../panels/NewUser.svelte'
   import Usage from '../panels/Usage.svelte'
   import User from '../panels/User.svelte'
@@ -28,6 +29,7 @@
   let edited = $state('')
   let opened = $state('')
   let adding = $state(false)
+  let inviting = $state(false)
   let removing = $state(false)
 
   interface Sized {
@@ -75,6 +77,7 @@
 <div>
   <Field label={t('server_filter')} type="search" bind:value={filter} />
   <Choice label={t('server_order')} options={orders.map((name) => [name, t(`server_by_${name}`)] as const)} bind:value={order} />
+  <Button onclick={() => (inviting = true)}>{t('invite')}</Button>
   <Button weight="main" onclick={() => (adding = true)}>{t('user_new')}</Button>
 </div>
 <Waiting answer={lists} />
@@ -103,6 +106,7 @@
   <Card title={t('factor_title')}><FactorDemand /></Card>
 {/if}
 
+{#if inviting}<Invite close={() => (inviting = false)} changed={lists.ask} />{/if}
 {#if adding}<NewUser close={() => (adding = false)} changed={lists.ask} />{/if}
 {#if user && removing}
   <DeleteUser {user} buckets={bucketsOf(user)} close={() => ((edited = ''), (removing = false))} changed={lists.ask} />

@@ -27,6 +27,7 @@ export const en = {
   signin_provider: 'Sign in with {name}',
   signin_busy: 'Signing in …',
   signin_wrong: 'The user name or password is incorrect.',
+  signin_forgotten: 'Forgot your password?',
   signin_hint: 'No account yet? Ask the administrator of this server.',
   signout: 'Sign out',
 

@@ -24,6 +24,8 @@ const byMessage: Record<string, string> = {
   'the password is the secret of an access key': '액세스 키의 비밀 키와 다른 비밀번호를 정하세요.',
   'the code does not match': '코드가 맞지 않습니다. 기기의 시계를 확인하세요.',
   'you must have a second factor': '2단계 인증이 필수입니다. 먼저 다른 인증 수단을 추가하세요.',
+  'the link has expired, or was used or replaced': '만료되었거나 이미 사용했거나 새 링크로 바뀐 링크입니다. 링크를 다시 요청하세요.',
+  'this server sends no mail': '이 서버는 메일을 보내지 않습니다.',
   'an app password needs a name': '나중에 찾아서 해제할 수 있도록 앱 비밀번호에 이름을 붙이세요.',
   'you cannot share with yourself': '자기 자신과는 공유할 수 없습니다.',
   'share a folder, not the whole drive': '드라이브 전체는 공유할 수 없습니다. 폴더를 공유하세요.',

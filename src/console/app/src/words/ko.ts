@@ -32,6 +32,7 @@ export const ko: Table = {
   signin_provider: '{name} 계정으로 로그인',
   signin_busy: '로그인하는 중…',
   signin_wrong: '사용자 이름 또는 비밀번호가 올바르지 않습니다.',
+  signin_forgotten: '비밀번호를 잊으셨나요?',
   signin_hint: '계정이 없다면 서버 관리자에게 문의하세요.',
   signout: '로그아웃',
 

@@ -1,0 +1,79 @@
+<!-- The user's own mail address, language and kinds of mail. It shows nothing on a server that sends no mail. -->
+<script lang="ts">
+  import * as api from '../api/mail'
+  import { session } from '../app/session.svelte'
+  import { toasts } from '../app/toasts.svelte'
+  import { attempt } from '../folder/actions'
+  import Button from '../ui/Button.svelte'
+  import Card from '../ui/Card.svelte'
+  import Choice from '../ui/Choice.svelte'
+  import Field from '../ui/Field.svelte'
+  import Notice from '../ui/Notice.svelte'
+  import ShortForm from '../ui/ShortForm.svelte'
+  import { t } from '../words/words'
+
+  const kinds: api.MailKind[] = ['shares', 'uploads', 'mentions', 'alarms']
+  const isAdmin = $derived(session.state.is === 'in' && session.state.admin)
+  let settings = $state.raw<api.MailSettings>()
+  let address = $state('')
+  let password = $state('')
+  let language = $state<api.MailLanguage>('en')
+  let wanted = $state<api.MailKind[]>([])
+
+  void attempt(async () => {
+    const found = await api.settings()
+    address = found.address ?? ''
+    language = found.language
+    wanted = kinds.filter((kind) => !found.muted.includes(kind))
+    settings = found
+  })
+
+  const changeAddress = () =>
+    attempt(async () => {
+      settings = await api.changeAddress(address.trim(), password)
+      password = ''
+    })
+
+  const choose = () =>
+    attempt(async () => {
+      // A kind that is not shown stays as it is.
+      const isMuted = (kind: api.MailKind) => (kind === 'alarms' && !isAdmin ? settings?.muted.includes(kind) : !wanted.includes(kind))
+      settings = await api.choose({ language, muted: kinds.filter(isMuted) })
+      toasts.say(t('mail_saved'))
+    })
+</script>
+
+{#if settings?.available}
+  <Card title={t('mail_title')}>
+    <p>{settings.address ? t(settings.managed ? 'mail_managed' : 'mail_goes_to', { address: settings.address }) : t('mail_no_address')}</p>
+    {#if settings.pending_address}<Notice tone="warn">{t('mail_pending', { address: settings.pending_address })}</Notice>{/if}
+    {#if !settings.managed}
+      <ShortForm submit={changeAddress}>
+        <Field label={t('mail_address_or_none')} type="email" autocomplete="email" bind:value={address} />
+        {#if settings.needs_password}<Field label={t('mail_your_password')} type="password" autocomplete="current-password" required bind:value={password} />{/if}
+        <Button type="submit">{t('mail_set_address')}</Button>
+      </ShortForm>
+    {/if}
+    <div role="group" aria-label={t('mail_kinds')}>
+      {#each kinds.filter((kind) => isAdmin || kind !== 'alarms') as kind (kind)}
+        <label><input type="checkbox" value={kind} bind:group={wanted} />{t(`mail_kind_${kind}`)}</label>
+      {/each}
+    </div>
+    <ShortForm submit={choose}>
+      <Choice label={t('mail_language')} options={api.languages} bind:value={language} />
+      <Button type="submit">{t('mail_save_choices')}</Button>
+    </ShortForm>
+  </Card>
+{/if}
+
+<style>
+  p {
+    overflow-wrap: anywhere;
+  }
+  label {
+    display: flex;
+    align-items: center;
+    gap: var(--gap-2);
+    min-height: var(--target);
+  }
+</style>
