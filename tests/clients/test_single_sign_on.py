@@ -142,6 +142,15 @@ def test_the_first_sign_in_makes_the_user(company):
     assert [company.session(browser)[field] for field in ("user", "admin")] == ["ann", False]
 
 
+def test_only_a_verified_address_is_taken_and_the_person_cannot_change_it(company):
+    for claims, expected in [({}, None), ({"email_verified": False}, None), ({"email_verified": True}, "ida@example.com")]:
+        company.provider.hire("ida", email="ida@example.com", **claims)
+        browser, _ = company.sign_in("ida")
+        assert browser.get(f"{company.web}/account/mail").json()["address"] == expected
+    csrf = {"X-Onggi-CSRF": company.session(browser)["csrf"]}
+    assert browser.post(f"{company.web}/account/mail/address", json={"address": ""}, headers=csrf).status_code == 403
+
+
 def test_who_is_turned_away(company):
     company.provider.hire("guest", ["visitors"])
     company.provider.hire("root", ["staff", "ops"])

@@ -21,6 +21,7 @@ execFileSync('npm', ['ci', '--ignore-scripts', '--no-audit', '--no-fund'], { cwd
 const all = ['files', 'finding', 'previews', 'office', 'looks', 'many', 'rewind', 'uploads', 'people', 'sharing', 'teams', 'buckets', 'operators', 'access', 'cluster']
 const all = ['files', 'finding', 'previews', 'office', 'looks', 'many', 'rewind', 'uploads', 'people', 'factors', 'sharing', 'buckets', 'operators', 'access', 'cluster']
 const all = ['files', 'finding', 'previews', 'office', 'looks', 'many', 'rewind', 'uploads', 'people', 'sharing', 'buckets', 'operators', 'directory', 'access', 'cluster']
+const all = ['files', 'finding', 'previews', 'office', 'looks', 'many', 'rewind', 'uploads', 'people', 'sharing', 'buckets', 'operators', 'mail', 'access', 'cluster']
 const named = process.argv.slice(2)
 const suites = (named.length > 0 ? named : all).map((name) => join(here, `${name}.test.mjs`))
 const environment = { ...process.env, ONGGI_BROWSER: browser, ONGGI_BROWSER_MODULES: room }

@@ -132,6 +132,10 @@ groups:
         expr: increase(onggi_export_dropped_total{destination=~"audit.*"}[1h]) > 0
         labels: { severity: ticket }
         annotations: { summary: "{{ $labels.instance }} lost entries of the audit log: its log says why" }
+      - alert: OnggiMailStuck
+        expr: onggi_mail_late_seconds > 900
+        labels: { severity: ticket }
+        annotations: { summary: "mail has waited for more than 15 minutes: `onggi admin mail status` says why" }
       - alert: OnggiRocksErrors
         expr: onggi_rocks_background_errors > 0
         labels: { severity: ticket }

@@ -26,7 +26,7 @@ async function main() {
   const provider = new Provider(`http://localhost:${port}`, {
     clients: [{ ...client, grant_types: ['authorization_code', 'refresh_token'] }],
     jwks: { keys: [generateKeyPairSync('rsa', { modulusLength: 2048 }).privateKey.export({ format: 'jwk' })] },
-    claims: { openid: ['sub'], profile: ['preferred_username'], groups: ['groups', 'policy'] },
+    claims: { openid: ['sub'], profile: ['preferred_username'], email: ['email', 'email_verified'], groups: ['groups', 'policy'] },
     conformIdTokenClaims: !claimsInToken,
     features: { devInteractions: { enabled: false } },
     rotateRefreshToken: true,
