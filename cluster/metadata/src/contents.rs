@@ -64,6 +64,10 @@ impl Naming {
             | TreeKey::Stood { .. }
             | TreeKey::Moment { .. }
             | TreeKey::Brake
+            | TreeKey::Comment { .. }
+            | TreeKey::CommentToken { .. }
+            | TreeKey::CommentCount(_)
+            | TreeKey::CommentBytes(_)
             | TreeKey::Copy(_)
             | TreeKey::RegionDrive { .. }
             | TreeKey::Twin { .. }

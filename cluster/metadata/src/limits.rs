@@ -88,6 +88,7 @@ pub const ENTRY_PATH_NAMES: usize = 100;
 /// format level 3 get there.
 pub const PAGE_PATH_BYTES: usize = 8 << 20;
 pub const REVISION_LABEL_CHARACTERS: usize = 200;
+pub const COMMENT_CHARACTERS: usize = 2000;
 
 /// Error messages of other regions and notification targets. Longer ones are cut.
 pub const FOREIGN_PROBLEM_BYTES: usize = 4096;
@@ -372,6 +373,7 @@ static TABLE: &[Row] = &[
     // The folded form of a name may be longer than the name.
     row("the name", 4 * ENTRY_NAME_BYTES, &["EntryName.name", "EntryName.key", "ComparisonRecord.after"]),
     row("the label", characters(REVISION_LABEL_CHARACTERS), &["MarkRevision.label"]),
+    row("the comment", characters(COMMENT_CHARACTERS), &["PostComment.text", "EditComment.text"]),
     // For a member of a shared folder, it includes the user name.
     row(
         "the name of the device",

@@ -49,6 +49,9 @@ pub enum Outcome {
     Purged { more: bool },
     #[tag(13)]
     SessionAppended { received: u64 },
+    /// For every change of a comment.
+    #[tag(180)]
+    Commented { number: u64 },
     /// `copy` is the folder that will be the copy.
     #[tag(16)]
     CopyBegun { copy: EntryId },

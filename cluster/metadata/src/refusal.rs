@@ -129,6 +129,13 @@ refusals! {
         "this device deleted most of the drive within a minute: the owner can allow its deletions on the web page"
     ),
     82 => NoSuchDevice ("deletions from this device are not blocked"),
+    225 => NoSuchComment ("the file has no such comment"),
+    226 => NotYourComment ("this is the comment of somebody else"),
+    227 => TooManyComments { max: u64 } ("a file cannot have more than {max} comments: delete some first"),
+    228 => TooManyOwnComments { max: u64 } ("you cannot have more than {max} comments on one file: delete some first"),
+    229 => CommentsTooLarge { mebibytes: u64 } (
+        "your comments in this drive and its trash would exceed {mebibytes} MiB: delete some first"
+    ),
     90 => NotVersioned ("replication requires versioning, which the bucket does not have"),
     91 => ReplicationStands ("remove the bucket's replication rules first"),
     92 => ClockAhead ("the clock of the source is more than an hour ahead"),

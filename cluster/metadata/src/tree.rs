@@ -3,6 +3,7 @@
 
 pub(crate) mod apply;
 pub mod command;
+pub mod comments;
 pub mod dav;
 pub mod helper_files;
 pub mod query;

@@ -15,6 +15,7 @@ use crate::metadata::object::command::NewContent;
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::replication::ReplicaContent;
 use crate::metadata::tree::command::TreeChange;
+use crate::metadata::tree::comments::CommentChange;
 use crate::raft::Group;
 
 /// Cheap to clone.
@@ -100,6 +101,9 @@ fn of_tree(change: &TreeChange) -> WriteFor {
         // An append without bytes closes a session that has all of them.
         TreeChange::AppendSession(append) if append.part.content.bytes == 0 => WriteFor::Changing,
         TreeChange::AppendSession(append) => of_content(&append.part.content),
+        TreeChange::Comment {
+            change: CommentChange::PostComment { .. } | CommentChange::EditComment { .. }, ..
+        } => WriteFor::Storing,
         _ => WriteFor::Changing,
     }
 }

@@ -17,7 +17,7 @@ use crate::replication::source::{self, Source};
 use crate::tree::command::{At, Rewind};
 use crate::tree::query::{Activity, ChangesAfter, SharedFolder, Walk, as_bucket, shared_folder};
 use crate::tree::twins::{OtherDriveId, SideEntry};
-use crate::tree::{dav, query as tree};
+use crate::tree::{comments, dav, query as tree};
 use crate::upload::query::ListUploads;
 use crate::{
     backup, bucket, lifecycle, master_keys, membership, named_key, notification, object, rate_limit, region,
@@ -277,6 +277,8 @@ fn of_trees(bed: &mut Bed) {
         SharedFolder::open(view, space, nested, ANN);
         shared.find(view, &at("001/file"));
         shared.holds_trashed(view, &item);
+        comments::comments(view, space, file, 0, PAGE);
+        comments::comment(view, space, file, 1);
         dav::dav(view, space, file);
         dav::entries_with(view, space, root, PAGE, |_| true);
         as_bucket::file_at(view, space, &path("gone1"));

@@ -9,6 +9,7 @@ use crate::tree::command::{
     AppendSession, At, Below, Brake, CompleteFile, CreateSession, CreateUpload, FinishSession, LinkUpdate, NewFile,
     NoteTwins, PutFile, Rewind, RewindCursor, RewindStage, SaveFile, WriteMode,
 };
+use crate::tree::comments::CommentChange;
 use crate::tree::dav::DavRecord;
 use crate::tree::twins::{SideEntry, TwinRecord, UnsettledRecord};
 use crate::tree::{EntryName, LinkRecord, MemberRole, SessionKind, TreePath, query};
@@ -75,6 +76,10 @@ fn create_link(number: usize, entry: EntryId) -> TreeChange {
     TreeChange::CreateLink { link }
 }
 
+fn post_comment(file: EntryId) -> TreeChange {
+    TreeChange::Comment { file, change: CommentChange::PostComment { token: id(1), text: "a".to_owned() } }
+}
+
 fn note_twin(step: usize, entry: EntryId) -> TreeChange {
     let twins = vec![(entry, Some(TwinRecord { there: entry, ..any() }))];
     let (comparisons, unsettled) =
@@ -86,6 +91,12 @@ pub(super) fn fill(bed: &mut Bed) {
     bed.flat(OwnerChange::CreateTree { name: "root--drive".to_owned() });
     revise(bed, "revised");
     revise(bed, "purged");
+    for file in [entry(bed, "revised"), entry(bed, "purged")] {
+        for number in 0..bed.size {
+            let (author, change) = (author(UserId(2 + number as u64)), post_comment(file));
+            bed.commit(OwnerChange::Tree { bucket: TREE, author, quota_bytes: None, change });
+        }
+    }
     for number in 0..bed.size {
         bed.commit(put(&format!("nested/{number:03}/file")));
         bed.commit(TreeChange::CreateFolder { path: path(&format!("bare/empty/{number:03}")), rename: None });
@@ -117,6 +128,7 @@ pub(super) fn measure(bed: &mut Bed) {
     bed.flat(TreeChange::TrimFeed { before_ms: bed.time_ms, limit: PAGE as u32 });
     uploads(bed);
     sharing(bed);
+    comments(bed);
     copies(bed);
     revisions(bed);
     entries(bed);
@@ -164,6 +176,14 @@ fn revisions(bed: &mut Bed) {
             bed.commit(TreeChange::RemoveRevision { entry, rev });
         }
     });
+}
+
+fn comments(bed: &mut Bed) {
+    let (file, number) = (entry(bed, "revised"), bed.size as u64 + 1);
+    bed.flat(post_comment(file));
+    bed.flat(TreeChange::Comment { file, change: CommentChange::EditComment { number, text: "b".to_owned() } });
+    bed.flat(TreeChange::Comment { file, change: CommentChange::NoteNotified { number, users: vec![ANN] } });
+    bed.flat(TreeChange::Comment { file, change: CommentChange::DeleteComment { number } });
 }
 
 fn copies(bed: &mut Bed) {

@@ -98,6 +98,13 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         (tree.member(EntryId(300), UserId(9)), of_tree(TreeKey::Member { folder: EntryId(300), user: UserId(9) })),
         (tree.stood(entry, 300), of_tree(TreeKey::Stood { entry, seq: 300 })),
         (tree.dav(entry), of_tree(TreeKey::Dav(entry))),
+        (tree.comment(entry, 300), of_tree(TreeKey::Comment { file: entry, number: 300 })),
+        (
+            tree.comment_token(entry, UserId(9), &[3; 16]),
+            of_tree(TreeKey::CommentToken { file: entry, author: UserId(9), token: [3; 16] }),
+        ),
+        (tree.comment_count(entry), of_tree(TreeKey::CommentCount(entry))),
+        (tree.comment_bytes(UserId(9)), of_tree(TreeKey::CommentBytes(UserId(9)))),
         (tree.file_change(7), of_tree(TreeKey::FileChange { seq: 7 })),
         (tree.path_bound(entry), of_tree(TreeKey::PathBound(entry))),
         (tree.feed_trim(), of_tree(TreeKey::FeedTrim)),

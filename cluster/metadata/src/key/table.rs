@@ -257,6 +257,16 @@ keys! {
         0x5E member = Member { folder: EntryId, user: UserId }, members_of(folder: EntryId);
         /// `DavRecord`
         0x5F dav = Dav(EntryId);
+        0xA0 comment = Comment { file: EntryId, number: u64 },
+            /// The comments of a file, oldest first.
+            comments_of(file: EntryId);
+        /// `CommentTokenRecord`, one for each comment.
+        0xA1 comment_token = CommentToken { file: EntryId, author: UserId, token: [u8; 16] },
+            comment_tokens(file: EntryId, author: UserId);
+        /// `CommentCountRecord` of a file.
+        0xA2 comment_count = CommentCount(EntryId);
+        /// `CommentBytesRecord` of an author.
+        0xA3 comment_bytes = CommentBytes(UserId);
         /// `PathBoundRecord` of a folder.
         0x60 path_bound = PathBound(EntryId);
         /// `FeedTrimRecord`

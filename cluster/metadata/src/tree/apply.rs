@@ -14,7 +14,7 @@ use crate::outcome::{Outcome, Refusal};
 use crate::tree::apply::draft::TreeDraft;
 use crate::tree::command::{Below, TreeChange};
 use crate::tree::dav;
-use crate::tree::{Author, twins};
+use crate::tree::{Author, comments, twins};
 
 mod below;
 mod brake;
@@ -109,6 +109,7 @@ fn decide(tree: &mut TreeDraft<'_, '_>, change: &TreeChange) -> Decision<Outcome
             revision::set_modified(tree, *entry, *rev, *client_modified_ms, *may_end_upload)
         }
         TreeChange::RemoveRevision { entry, rev } => revision::remove(tree, *entry, *rev),
+        TreeChange::Comment { file, change } => comments::decide(tree, *file, change),
         TreeChange::CreateSession(create) => session::create(tree, create),
         TreeChange::AppendSession(append) => session::append(tree, append),
         TreeChange::FinishSession(finish) => finish::finish_session(tree, finish),

@@ -6,6 +6,7 @@ use crate::field::Field;
 use crate::id::{EntryId, LinkId, UploadId, UserId};
 use crate::object::command::{NewContent, WriteCondition};
 use crate::object::{Checksum, ChecksumType, ETag, ObjectHeaders, Pairs};
+use crate::tree::comments::CommentChange;
 use crate::tree::dav::DavRecord;
 use crate::tree::twins::{ComparisonRecord, OtherDriveId, SideEntry, TwinRecord, UnsettledRecord};
 use crate::tree::{EntryName, LinkRecord, MemberRole, SessionKind, TreePath};
@@ -103,6 +104,9 @@ pub enum TreeChange {
     RemoveMember { folder: EntryId, user: UserId },
     #[tag(43)]
     SetDav { entry: EntryId, next: DavRecord },
+    /// From level 3 on.
+    #[tag(180)]
+    Comment { file: EntryId, change: CommentChange },
     /// From level 3 on.
     #[tag(44)]
     Save(SaveFile),

@@ -6,9 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use onggi_storage_engine::format::Record;
 
 use crate::bucket::Counters;
-use crate::id::{EntryId, UploadId};
+use crate::id::{EntryId, UploadId, UserId};
 use crate::key::{BucketSpace, TreeKey};
 use crate::object::Content;
+use crate::tree::comments::{CommentBytesRecord, CommentCountRecord, CommentRecord, CommentTokenRecord};
 use crate::tree::twins::{OtherDriveId, TwinRecord};
 use crate::tree::{
     ChangeRecord, CopyRecord, EntryKind, EntryRecord, FeedTrimRecord, NameRecord, PathBoundRecord, PathSize,
@@ -32,6 +33,10 @@ pub(crate) struct TreeRecords {
     sessions: Vec<SessionRecord>,
     upload_reserves: BTreeMap<UploadId, UploadReserveRecord>,
     stood: BTreeSet<(EntryId, u64)>,
+    comments: BTreeMap<(EntryId, u64), CommentRecord>,
+    comment_tokens: BTreeMap<(EntryId, UserId, [u8; 16]), u64>,
+    comment_counts: BTreeMap<EntryId, CommentCountRecord>,
+    comment_bytes: BTreeMap<UserId, u64>,
     /// The other drive, the entry here and the entry there.
     twins: BTreeSet<(OtherDriveId, EntryId, EntryId)>,
     dormant: BTreeSet<EntryId>,
@@ -86,6 +91,19 @@ impl TreeRecords {
                 let record = CopyRecord::from_bytes(value).unwrap();
                 assert_eq!(record.folder.id, folder);
                 self.copies.insert(folder, record);
+            }
+            TreeKey::Comment { file, number } => {
+                self.comments.insert((file, number), CommentRecord::from_bytes(value).unwrap());
+            }
+            TreeKey::CommentToken { file, author, token } => {
+                self.comment_tokens
+                    .insert((file, author, token), CommentTokenRecord::from_bytes(value).unwrap().number);
+            }
+            TreeKey::CommentCount(file) => {
+                self.comment_counts.insert(file, CommentCountRecord::from_bytes(value).unwrap());
+            }
+            TreeKey::CommentBytes(author) => {
+                self.comment_bytes.insert(author, CommentBytesRecord::from_bytes(value).unwrap().bytes);
             }
             TreeKey::Stood { entry, seq } => drop(self.stood.insert((entry, seq))),
             TreeKey::Twin { entry, other } => {
@@ -143,6 +161,7 @@ impl TreeRecords {
         self.check_places(tree);
         self.check_totals(tree);
         self.check_feed(tree);
+        self.check_comments();
         self.check_path_bounds();
         let of_sessions: u64 = self.sessions.iter().map(|session| session.reserved).sum();
         let of_copies: u64 = self.copies.values().map(|copy| copy.reserved).sum();
@@ -267,6 +286,21 @@ impl TreeRecords {
         for vacated in self.vacated.values() {
             assert!(self.changes.contains_key(&vacated.seq), "a vacated place has its row");
             assert!(vacated.seq > tree.feed_floor.max(self.feed_trim.seq), "trimming would miss a vacated place");
+        }
+    }
+
+    fn check_comments(&self) {
+        let (mut tokens, mut bytes) = (BTreeMap::new(), BTreeMap::<UserId, u64>::new());
+        for ((file, number), comment) in &self.comments {
+            assert!(comment.number == *number && *number <= self.comment_counts[file].last_number);
+            assert_eq!(tokens.insert((*file, comment.author, comment.token), *number), None, "posted twice");
+            *bytes.entry(comment.author).or_default() += comment.counted_bytes();
+        }
+        assert_eq!(self.comment_tokens, tokens, "comments, and their tokens");
+        assert_eq!(self.comment_bytes, bytes, "bytes of comments");
+        for (file, kept) in &self.comment_counts {
+            assert!(self.places.contains_key(file), "comments of a file that is gone");
+            assert_eq!(kept.count, self.comments.range((*file, 0)..=(*file, u64::MAX)).count() as u64);
         }
     }
 

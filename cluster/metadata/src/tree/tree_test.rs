@@ -26,6 +26,7 @@ use crate::upload::NewPart;
 
 mod as_bucket;
 mod brake;
+mod comments;
 mod copies;
 mod members;
 mod mirror;

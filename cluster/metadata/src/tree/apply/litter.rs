@@ -15,7 +15,7 @@ use crate::tree::apply::save::DRAFT_MS_MAX;
 use crate::tree::apply::trash::into_trash;
 use crate::tree::command::At;
 use crate::tree::helper_files::{SAVING_FOLDER, is_backup_of, is_helper, is_temporary, is_too_large};
-use crate::tree::{ChangeRecord, EntryName, EntryRecord, FormerPlace, RevisionRecord, query};
+use crate::tree::{ChangeRecord, EntryName, EntryRecord, FormerPlace, RevisionRecord, comments, query};
 
 /// Entries and revisions that are removed at once. Anything larger goes to the trash.
 const ROWS_MAX: u32 = 1_000;
@@ -48,6 +48,9 @@ fn is_litter(tree: &TreeDraft<'_, '_>, found: &Found) -> Result<bool> {
         return Ok(false);
     }
     if !record.is_folder() {
+        if comments::has_any(tree, record.id)? {
+            return Ok(false);
+        }
         let folders = found.route.spots();
         // These are the temporary files of a save in another drive. A person may have kept an older one.
         let is_recent = tree.time_ms().saturating_sub(record.created_ms) <= DRAFT_MS_MAX;
@@ -67,7 +70,7 @@ fn is_litter(tree: &TreeDraft<'_, '_>, found: &Found) -> Result<bool> {
         return Ok(false);
     }
     for (name, file) in query::named_children(tree.bucket.draft.view(), tree.space, record.id, &[], NEARBY)? {
-        if !is_spare_file(tree, (record.id, true), &name, &file)? {
+        if comments::has_any(tree, file.id)? || !is_spare_file(tree, (record.id, true), &name, &file)? {
             return Ok(false);
         }
     }

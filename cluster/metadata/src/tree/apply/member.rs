@@ -13,6 +13,7 @@ use crate::key::OwnerSpace;
 use crate::outcome::{EntryChanged, Outcome, Refusal};
 use crate::tree::apply::draft::TreeDraft;
 use crate::tree::command::{At, FinishSession, PutFile, SaveFile, TreeChange};
+use crate::tree::comments;
 use crate::tree::query::{self, SharedFolder, shared_folder};
 use crate::tree::{EntryName, MemberRecord, MemberRole, SharedRecord, TreePath};
 use crate::view::MetadataView;
@@ -64,6 +65,11 @@ pub(crate) fn admit(
         return Ok(Admitted { change: change.clone(), folder: None });
     }
     let folder = SharedFolder::open(view, tree.space, folder, holder)?.ok_or(Refusal::NotAMember)?;
+    let folder = SharedFolder::open(view, tree.space, folder, user)?.ok_or(Refusal::NotAMember)?;
+    if let TreeChange::Comment { file, change: comment } = change {
+        comments::admit(tree, &folder, *file, comment)?;
+        return Ok(Admitted { change: change.clone(), folder: Some(folder) });
+    }
     if !folder.is_editor() {
         return Err(Refusal::RoleForbids.into());
     }

@@ -11,10 +11,10 @@ use crate::error::Result;
 use crate::id::EntryId;
 use crate::outcome::{Outcome, Refusal};
 use crate::tree::apply::draft::{TotalsChange, TreeDraft};
-use crate::tree::dav;
 use crate::tree::{EntryKind, EntryName, EntryRecord, Totals, query};
+use crate::tree::{comments, dav};
 
-/// Limit of rows that one command removes, whatever it asks for. Each revision counts as one.
+/// Limit of rows that one command removes, whatever it asks for. Each revision and comment counts as one.
 const ROWS_MAX: u32 = 10_000;
 
 pub(crate) fn purge(tree: &mut TreeDraft<'_, '_>, trashed: u64, limit: u32) -> Decision<Outcome> {
@@ -79,10 +79,13 @@ impl Removal {
         Ok(false)
     }
 
-    /// Removes the revisions of a file except its head. If it returns false, some are left, and the caller stores the
-    /// record.
+    /// Removes the comments of a file, and its revisions except the head. If it returns false, some are left, and the
+    /// caller stores the record.
     fn remove_revisions(&mut self, tree: &mut TreeDraft<'_, '_>, record: &mut EntryRecord) -> Result<bool> {
         let EntryKind::File(file) = &mut record.kind else { return Ok(true) };
+        if !comments::forget_some(tree, record.id, &mut self.rows_left)? {
+            return Ok(false);
+        }
         let limit = if tree.bucket.draft.level >= Level(3) { self.rows_left } else { usize::MAX };
         let revisions = query::revisions(tree.bucket.draft.view(), tree.space, record.id, None, limit)?;
         for revision in &revisions {

@@ -8,8 +8,8 @@ use crate::object::{self};
 use crate::outcome::{Outcome, Refusal};
 use crate::tree::apply::draft::{Found, TotalsChange, TreeDraft, changed, unchanged};
 use crate::tree::command::At;
-use crate::tree::dav;
 use crate::tree::{EntryKind, EntryRecord, RevisionReason, RevisionRecord, query};
+use crate::tree::{comments, dav};
 
 /// The longest time between an upload and the date that belongs to it.
 const DATING_MS_MAX: u64 = 60_000;
@@ -125,6 +125,7 @@ fn remove_file(tree: &mut TreeDraft<'_, '_>, found: Found) -> Decision<Outcome> 
     tree.bucket.draft.delete(tree.space.place(found.record.id));
     tree.forget_members(found.record.id)?;
     dav::forget(tree, found.record.id)?;
+    comments::forget(tree, found.record.id)?;
     tree.forget_stood(found.record.id)?;
     tree.forget_settled_twins(found.record.id)?;
     tree.bucket.change.objects -= 1;

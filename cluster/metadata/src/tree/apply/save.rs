@@ -16,7 +16,7 @@ use crate::tree::apply::litter::delete_for_good;
 use crate::tree::apply::trash::root_exists;
 use crate::tree::command::{At, SaveFile, WriteMode};
 use crate::tree::helper_files::{has_other_extension, is_backup_of, is_draft_of, is_helper, is_random, is_temporary};
-use crate::tree::{Author, EntryName, PlaceRecord, RevisionRecord, TrashRecord, dav, query};
+use crate::tree::{Author, EntryName, PlaceRecord, RevisionRecord, TrashRecord, comments, dav, query};
 
 /// The longest time for which a save leaves the file's name vacant.
 const VACANT_MS_MAX: u64 = 5 * 60_000;
@@ -192,10 +192,10 @@ fn is_new(tree: &TreeDraft<'_, '_>, file: &Found, is_named_as_draft: bool) -> Re
         && is_shared(tree, file.record.id)? != Some(true))
 }
 
-/// Whether the entry has members or links. `None`: the tree has too many links to tell.
+/// Whether the entry has members, comments or links. `None`: the tree has too many links to tell.
 fn is_shared(tree: &TreeDraft<'_, '_>, entry: EntryId) -> Result<Option<bool>> {
     let view = tree.bucket.draft.view();
-    if !query::members(view, tree.space, entry)?.is_empty() {
+    if !query::members(view, tree.space, entry)?.is_empty() || comments::has_any(tree, entry)? {
         return Ok(Some(true));
     }
     let links = query::links(view, tree.space, None, LINKS_MAX)?;

@@ -1,0 +1,264 @@
+//! Comments on files (docs/internals/file-tree.md).
+//! Owns: their records and limits, and who may change which. Does not own: who is a member (`apply::member`), and what
+//! a text mentions (the comment service).
+//! Cost: posting reads the keys of the author's other comments on the file, `OF_AUTHOR_MAX` at most.
+//! Invariant: only `store` and `remove` write comments, so tokens, counts and bytes equal a full scan.
+
+use crate::apply::Decision;
+use crate::error::Result;
+use crate::field::{Field, Record};
+use crate::id::{EntryId, UserId};
+use crate::key::TreeSpace;
+use crate::outcome::{Outcome, Refusal};
+use crate::tree::apply::draft::TreeDraft;
+use crate::tree::command::At;
+use crate::tree::query::SharedFolder;
+use crate::tree::query::list::page;
+use crate::view::{MetadataView, first_keys, record};
+
+pub(crate) const OF_FILE_MAX: u64 = 1_000;
+/// On one file, so that nobody can use up its comments alone.
+pub(crate) const OF_AUTHOR_MAX: usize = 250;
+/// What one author can store in one tree. Comments do not count against the owner's quota.
+pub(crate) const AUTHOR_MEBIBYTES_MAX: u64 = 16;
+/// What a comment counts besides its text.
+const OVERHEAD_BYTES: u64 = 256;
+/// People whom one comment notifies, over all its edits.
+pub const MENTIONS_MAX: usize = 20;
+
+#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[record("comment record")]
+pub struct CommentRecord {
+    /// Rises from 1 within the file, and is never reused.
+    pub number: u64,
+    pub author: UserId,
+    /// Identifies the request that posted it.
+    pub token: [u8; 16],
+    pub created_ms: u64,
+    pub edited_ms: Option<u64>,
+    pub text: String,
+    /// Those who were told that it mentions them.
+    pub notified: Vec<UserId>,
+}
+
+impl CommentRecord {
+    pub(crate) fn counted_bytes(&self) -> u64 {
+        OVERHEAD_BYTES + self.text.len() as u64
+    }
+}
+
+/// The comment that a request has posted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field, Record)]
+#[record("comment token record")]
+pub struct CommentTokenRecord {
+    pub number: u64,
+}
+
+/// The comments of one file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field, Record)]
+#[record("comment count record")]
+pub struct CommentCountRecord {
+    pub count: u64,
+    pub last_number: u64,
+}
+
+/// What the comments of one author count, in the whole tree and its trash.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field, Record)]
+#[record("comment bytes record")]
+pub struct CommentBytesRecord {
+    pub bytes: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Field)]
+pub enum CommentChange {
+    /// Changes nothing if the author has a comment with this token on the file.
+    #[tag(1)]
+    PostComment { token: [u8; 16], text: String },
+    #[tag(2)]
+    EditComment { number: u64, text: String },
+    #[tag(3)]
+    DeleteComment { number: u64 },
+    #[tag(4)]
+    NoteNotified { number: u64, users: Vec<UserId> },
+}
+
+// ---- queries ----
+
+/// The comments of a file with numbers above `after`, oldest first.
+pub fn comments(
+    view: &dyn MetadataView,
+    space: TreeSpace,
+    file: EntryId,
+    after: u64,
+    limit: usize,
+) -> Result<Vec<CommentRecord>> {
+    let range = space.comments_of(file).after(space.comment(file, after));
+    Ok(page::<CommentRecord>(view, &range, limit)?.into_iter().map(|(_, comment)| comment).collect())
+}
+
+pub fn comment(view: &dyn MetadataView, space: TreeSpace, file: EntryId, number: u64) -> Result<Option<CommentRecord>> {
+    record(view, &space.comment(file, number))
+}
+
+pub(crate) fn has_any(tree: &TreeDraft<'_, '_>, file: EntryId) -> Result<bool> {
+    Ok(count_of(tree, file)?.count > 0)
+}
+
+fn count_of(tree: &TreeDraft<'_, '_>, file: EntryId) -> Result<CommentCountRecord> {
+    Ok(tree.bucket.draft.get::<CommentCountRecord>(&tree.space.comment_count(file))?.unwrap_or_default())
+}
+
+fn bytes_of(tree: &TreeDraft<'_, '_>, author: UserId) -> Result<u64> {
+    Ok(tree.bucket.draft.get::<CommentBytesRecord>(&tree.space.comment_bytes(author))?.unwrap_or_default().bytes)
+}
+
+// ---- changes ----
+
+/// Members of every role comment on the files that they see. Only the owner deletes the comments of others.
+pub(crate) fn admit(
+    tree: &TreeDraft<'_, '_>,
+    folder: &SharedFolder,
+    file: EntryId,
+    change: &CommentChange,
+) -> Decision<()> {
+    folder.find(tree.bucket.draft.view(), &At::Entry(file))?.ok_or(Refusal::NoSuchEntry)?;
+    if let CommentChange::DeleteComment { number } = change {
+        own(tree, file, *number)?;
+    }
+    Ok(())
+}
+
+pub(crate) fn decide(tree: &mut TreeDraft<'_, '_>, file: EntryId, change: &CommentChange) -> Decision<Outcome> {
+    if tree.find(&At::Entry(file))?.record.is_folder() {
+        return Err(Refusal::NotAFile.into());
+    }
+    let number = match change {
+        CommentChange::PostComment { token, text } => post(tree, file, token, text)?,
+        CommentChange::EditComment { number, text } => {
+            let old = own(tree, file, *number)?;
+            if old.text != *text {
+                check_room(tree, text.len().saturating_sub(old.text.len()) as u64)?;
+                let edited = CommentRecord { text: text.clone(), edited_ms: Some(tree.time_ms()), ..old };
+                store(tree, file, &edited)?;
+            }
+            *number
+        }
+        CommentChange::DeleteComment { number } => {
+            let old = stored(tree, file, *number)?;
+            remove(tree, file, &old)?;
+            *number
+        }
+        CommentChange::NoteNotified { number, users } => {
+            let mut noted = own(tree, file, *number)?;
+            for user in users {
+                if noted.notified.len() < MENTIONS_MAX && !noted.notified.contains(user) {
+                    noted.notified.push(*user);
+                }
+            }
+            store(tree, file, &noted)?;
+            *number
+        }
+    };
+    Ok(Outcome::Commented { number })
+}
+
+fn post(tree: &mut TreeDraft<'_, '_>, file: EntryId, token: &[u8; 16], text: &str) -> Decision<u64> {
+    let author = tree.author.user;
+    if let Some(posted) = tree.bucket.draft.get::<CommentTokenRecord>(&tree.space.comment_token(file, author, token))? {
+        return Ok(posted.number);
+    }
+    let CommentCountRecord { count, last_number } = count_of(tree, file)?;
+    if count >= OF_FILE_MAX {
+        return Err(Refusal::TooManyComments { max: OF_FILE_MAX }.into());
+    }
+    let of_author = first_keys(tree.bucket.draft.view(), &tree.space.comment_tokens(file, author), OF_AUTHOR_MAX)?;
+    if of_author.len() >= OF_AUTHOR_MAX {
+        return Err(Refusal::TooManyOwnComments { max: OF_AUTHOR_MAX as u64 }.into());
+    }
+    let new = CommentRecord {
+        number: last_number + 1,
+        author,
+        token: *token,
+        created_ms: tree.time_ms(),
+        edited_ms: None,
+        text: text.to_owned(),
+        notified: Vec::new(),
+    };
+    check_room(tree, new.counted_bytes())?;
+    store(tree, file, &new)?;
+    Ok(new.number)
+}
+
+fn check_room(tree: &TreeDraft<'_, '_>, more_bytes: u64) -> Decision<()> {
+    if more_bytes > 0 && bytes_of(tree, tree.author.user)? + more_bytes > (AUTHOR_MEBIBYTES_MAX << 20) {
+        return Err(Refusal::CommentsTooLarge { mebibytes: AUTHOR_MEBIBYTES_MAX }.into());
+    }
+    Ok(())
+}
+
+fn stored(tree: &TreeDraft<'_, '_>, file: EntryId, number: u64) -> Decision<CommentRecord> {
+    Ok(comment(tree.bucket.draft.view(), tree.space, file, number)?.ok_or(Refusal::NoSuchComment)?)
+}
+
+/// A comment of the command's author.
+fn own(tree: &TreeDraft<'_, '_>, file: EntryId, number: u64) -> Decision<CommentRecord> {
+    let found = stored(tree, file, number)?;
+    if found.author != tree.author.user {
+        return Err(Refusal::NotYourComment.into());
+    }
+    Ok(found)
+}
+
+/// Writes a comment as it is, in place of the one with its number. It checks no limit and no right.
+pub(crate) fn store(tree: &mut TreeDraft<'_, '_>, file: EntryId, new: &CommentRecord) -> Result<()> {
+    let (space, number) = (tree.space, new.number);
+    if let Some(old) = comment(tree.bucket.draft.view(), space, file, number)? {
+        remove(tree, file, &old)?;
+    }
+    let (before, bytes) = (count_of(tree, file)?, bytes_of(tree, new.author)? + new.counted_bytes());
+    let count = CommentCountRecord { count: before.count + 1, last_number: before.last_number.max(number) };
+    let draft = &mut *tree.bucket.draft;
+    draft.put(space.comment(file, number), new);
+    draft.put(space.comment_token(file, new.author, &new.token), &CommentTokenRecord { number });
+    draft.put(space.comment_count(file), &count);
+    draft.put(space.comment_bytes(new.author), &CommentBytesRecord { bytes });
+    Ok(())
+}
+
+fn remove(tree: &mut TreeDraft<'_, '_>, file: EntryId, old: &CommentRecord) -> Result<()> {
+    let (before, bytes) = (count_of(tree, file)?, bytes_of(tree, old.author)?.saturating_sub(old.counted_bytes()));
+    let space = tree.space;
+    let draft = &mut *tree.bucket.draft;
+    draft.delete(space.comment(file, old.number));
+    draft.delete(space.comment_token(file, old.author, &old.token));
+    draft.put(space.comment_count(file), &CommentCountRecord { count: before.count.saturating_sub(1), ..before });
+    match bytes {
+        0 => draft.delete(space.comment_bytes(old.author)),
+        _ => draft.put(space.comment_bytes(old.author), &CommentBytesRecord { bytes }),
+    }
+    Ok(())
+}
+
+/// For a file that is deleted for good. Each removed comment uses up one of `rows_left`. Returns true if none is left.
+pub(crate) fn forget_some(tree: &mut TreeDraft<'_, '_>, file: EntryId, rows_left: &mut usize) -> Result<bool> {
+    let key = tree.space.comment_count(file);
+    if !tree.bucket.draft.exists(&key)? {
+        return Ok(true);
+    }
+    let oldest = comments(tree.bucket.draft.view(), tree.space, file, 0, *rows_left)?;
+    *rows_left -= oldest.len();
+    for old in &oldest {
+        remove(tree, file, old)?;
+    }
+    let is_done = !has_any(tree, file)?;
+    if is_done {
+        tree.bucket.draft.delete(key);
+    }
+    Ok(is_done)
+}
+
+/// Removes all comments of a file, which are `OF_FILE_MAX` at most.
+pub(crate) fn forget(tree: &mut TreeDraft<'_, '_>, file: EntryId) -> Result<()> {
+    let mut rows_left = usize::MAX;
+    forget_some(tree, file, &mut rows_left).map(drop)
+}
