@@ -38,6 +38,7 @@ const ERROR: &str = "Error";
         (name = "entries", description = "Files and folders."),
         (name = "listing", description = "The contents of folders, and their changes."),
         (name = "revisions", description = "Current and earlier contents of files."),
+        (name = "comments", description = "Comments on files, for their owners and members."),
         (name = "trash", description = "Deleted files and folders, until they are purged."),
         (name = "links", description = "Links for people without an account, as their creator manages them."),
         (name = "shared", description = "Operations for visitors of a share link."),

@@ -15,6 +15,7 @@ use futures::future::LocalBoxFuture;
 mod account;
 mod attributes;
 mod client;
+mod comments;
 mod download;
 mod entries;
 mod hashed_file;
@@ -112,6 +113,12 @@ enum SignedIn {
         #[arg(long, value_name = "TEAM", conflicts_with = "with")]
         with_team: Option<String>,
     },
+    /// Comment on a file, or edit a comment
+    Comment(comments::CommentArguments),
+    /// List the comments of a file
+    Comments { path: String },
+    /// Delete a comment, by the number that `comments` shows
+    Uncomment { path: String, number: String },
     /// Sync a local folder with a folder in the drive
     Sync(sync::SyncArguments),
     /// Restore a folder as it was at an earlier time
@@ -166,6 +173,11 @@ async fn execute(arguments: DriveArguments) -> Result<()> {
         SignedIn::Unshare { shared, with: Some(user), .. } => {
             sharing::remove_member(&client, &shared, &user, json).await
         }
+        SignedIn::Unshare { shared, with: None } => sharing::revoke_link(&client, &shared, json).await,
+        SignedIn::Unshare { shared, with: Some(user) } => sharing::remove_member(&client, &shared, &user, json).await,
+        SignedIn::Comment(arguments) => comments::write(&client, arguments, json).await,
+        SignedIn::Comments { path } => comments::list(&client, &path, json).await,
+        SignedIn::Uncomment { path, number } => comments::delete(&client, &path, &number, json).await,
         SignedIn::Sync(arguments) => sync::sync(client, arguments, json).await,
         SignedIn::Restore { path, rev } => entries::restore_revision(&client, &path, &rev, json).await,
     }

@@ -158,6 +158,9 @@ fn of_refusal(refusal: Refusal) -> DriveError {
         Refusal::TooFarBack { earliest_ms } => conflict("too_far_back").with("earliest", text_form::time(earliest_ms)),
         Refusal::TooManyEntries { limit } => conflict("too_many_entries").with("limit", limit),
         Refusal::TooManyParts => conflict("too_many_parts"),
+        Refusal::TooManyComments { .. } | Refusal::TooManyOwnComments { .. } | Refusal::CommentsTooLarge { .. } => {
+            conflict("too_many_comments")
+        }
         Refusal::PathTooDeep => NameRule::TooDeep.into(),
         Refusal::PathTooLong => NameRule::PathTooLong.into(),
         Refusal::LinkExpired => DriveError::new(StatusCode::GONE, "link_expired", refusal.to_string()),

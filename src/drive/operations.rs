@@ -2,6 +2,7 @@
 
 pub mod account;
 pub mod activity;
+pub mod comments;
 pub mod download;
 pub mod entries;
 pub mod links;

@@ -23,8 +23,8 @@ use crate::compat::wopi::editor::Editor;
 use crate::compat::{dropbox, google, tus, webdav, wopi};
 use crate::cursor::{CursorKey, SealKey};
 use crate::operations::{
-    account, activity, download, entries, links, listing, members, presigned_upload, resume_upload, revisions, rewind,
-    search, share, thumbnail, upload,
+    account, activity, comments, download, entries, links, listing, members, presigned_upload, resume_upload,
+    revisions, rewind, search, share, thumbnail, upload,
 };
 
 /// Cheap to clone.
@@ -186,6 +186,11 @@ pub fn operations() -> Vec<UtoipaMethodRouter<DriveApi>> {
         routes!(revisions::restore),
         routes!(revisions::update_revision),
         routes!(revisions::delete_revision),
+        routes!(comments::list),
+        routes!(comments::add),
+        routes!(comments::edit),
+        routes!(comments::delete),
+        routes!(comments::suggest),
         routes!(listing::list),
         routes!(listing::list_continue),
         routes!(listing::latest_cursor),

@@ -10,6 +10,7 @@ pub mod activity;
 pub mod actor;
 pub mod attributes;
 pub mod chunks;
+pub mod comments;
 pub mod concatenation;
 pub mod content_hash;
 pub mod dav;

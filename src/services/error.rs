@@ -233,6 +233,7 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::NoSuchGroup
         | Refusal::NoSuchEntry
         | Refusal::NoSuchRevision
+        | Refusal::NoSuchComment
         | Refusal::NoSuchTrashItem
         | Refusal::NoSuchSession
         | Refusal::NoSuchLink
@@ -284,6 +285,9 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::IntoItself
         | Refusal::ParentGone
         | Refusal::TooFarBack { .. }
+        | Refusal::TooManyComments { .. }
+        | Refusal::TooManyOwnComments { .. }
+        | Refusal::CommentsTooLarge { .. }
         | Refusal::IncorrectOffset { .. }
         | Refusal::SessionClosed
         | Refusal::SessionNotClosed
@@ -344,6 +348,7 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         Refusal::OwnerElsewhere | Refusal::TooFewCopies => ErrorKind::Unavailable,
         // The copy was removed, because too much time passed between two of its steps. Copying again may succeed.
         Refusal::NoSuchCopy => ErrorKind::Unavailable,
+        Refusal::NotYourComment => ErrorKind::Denied,
         Refusal::QuotaExceeded => ErrorKind::QuotaExceeded,
         Refusal::RequestTooOld => ErrorKind::OutcomeUnknown,
     }

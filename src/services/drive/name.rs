@@ -224,6 +224,8 @@ pub const MEDIA_TYPE: TextLimit = TextLimit::new("a media type", 255, Unit::Byte
 pub const REVISION_LABEL: TextLimit =
     TextLimit::new("the label of a revision", limits::REVISION_LABEL_CHARACTERS, Unit::Characters);
 
+pub const COMMENT: TextLimit = TextLimit::new("a comment", limits::COMMENT_CHARACTERS, Unit::Characters);
+
 /// Shown with each revision. A longer name is cut.
 pub const DEVICE: TextLimit = TextLimit::new("the name of a device", limits::CLIENT_NAME_CHARACTERS, Unit::Characters);
 
@@ -273,15 +275,16 @@ mod name_test;
 #[cfg(test)]
 mod tests {
     use crate::drive::name::{
-        DEVICE, LINK_PASSWORD, MEDIA_TYPE, NAME, PARTIAL_UPLOADS, PATH, QUERY, QUERY_WORDS, REVISION_LABEL, TextLimit,
-        UPLOAD_METADATA,
+        COMMENT, DEVICE, LINK_PASSWORD, MEDIA_TYPE, NAME, PARTIAL_UPLOADS, PATH, QUERY, QUERY_WORDS, REVISION_LABEL,
+        TextLimit, UPLOAD_METADATA,
     };
 
-    const ALL: [TextLimit; 10] = [
+    const ALL: [TextLimit; 11] = [
         NAME,
         PATH,
         MEDIA_TYPE,
         REVISION_LABEL,
+        COMMENT,
         DEVICE,
         LINK_PASSWORD,
         PARTIAL_UPLOADS,

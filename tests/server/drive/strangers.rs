@@ -134,6 +134,7 @@ impl Things {
             (_, "device") => json!("laptop"),
             (_, "label" | "query") => json!("secret"),
             (_, "starred") => json!(true),
+            (_, "comment" | "text") => json!("1"),
             (_, "password") => Value::Null,
             (_, "first" | "at") => json!(0),
             (_, "bytes") => json!(1),

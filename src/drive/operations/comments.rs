@@ -1,0 +1,225 @@
+//! `/files/comments/*`: comments on a file, for its owner and the members who see it (docs/files/sharing.md).
+
+use axum::Json;
+use axum::extract::State;
+use onggi_cluster::metadata::outcome::Refusal;
+use onggi_services::Error;
+use onggi_services::drive::actor::Actor;
+use onggi_services::drive::comments::{Comment, Written};
+use onggi_services::drive::name;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::entry_json::Done;
+use crate::error::{DriveError, Result};
+use crate::request::{Document, EntryReference, OwnOrSharedDrive, Root};
+use crate::router::DriveApi;
+use crate::text_form;
+
+const PAGE_COMMENTS: usize = 100;
+const PAGE_COMMENTS_MAX: usize = 200;
+
+#[derive(Serialize, ToSchema)]
+struct CommentJson {
+    /// Identifies it among the comments of its file.
+    comment: String,
+    /// `null` if the user was deleted.
+    author: Option<String>,
+    /// Plain text, never markup.
+    text: String,
+    #[schema(format = DateTime)]
+    created: String,
+    #[schema(format = DateTime)]
+    edited: Option<String>,
+    may_edit: bool,
+    may_delete: bool,
+}
+
+#[derive(Deserialize, ToSchema)]
+pub struct ListComments {
+    #[serde(flatten)]
+    file: EntryReference,
+    #[schema(default = json!(PAGE_COMMENTS))]
+    limit: Option<usize>,
+    cursor: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct CommentList {
+    comments: Vec<CommentJson>,
+    /// `null` on the last page.
+    cursor: Option<String>,
+}
+
+/// List the comments of a file, oldest first
+#[utoipa::path(
+    post, path = "/files/comments/list", tag = "comments", operation_id = "list_comments", params(Root),
+    request_body = ListComments,
+    responses((status = 200, description = "A page.", body = CommentList)),
+)]
+pub async fn list(
+    State(api): State<DriveApi>,
+    OwnOrSharedDrive(actor): OwnOrSharedDrive,
+    Document(asked): Document<ListComments>,
+) -> Result<Json<CommentList>> {
+    // The cursor needs no seal: any number leads only to comments of the file.
+    let after = asked.cursor.as_deref().unwrap_or("0").parse::<u64>().map_err(|_| Error::CursorReset)?;
+    let limit = asked.limit.unwrap_or(PAGE_COMMENTS).clamp(1, PAGE_COMMENTS_MAX);
+    let page = api.services().comments().list(&actor, asked.file.at()?, after, limit).await?;
+    let comments = page.comments.into_iter().map(|comment| CommentJson::new(&actor, comment)).collect();
+    Ok(Json(CommentList { comments, cursor: page.next.map(|last| last.to_string()) }))
+}
+
+#[derive(Deserialize, ToSchema)]
+pub struct AddComment {
+    #[serde(flatten)]
+    file: EntryReference,
+    /// `@NAME` mentions a user.
+    #[schema(max_length = 2000)]
+    text: String,
+    /// Any unique text. Repeated with the same `request_id` and `text`, the request returns the first comment.
+    request_id: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct WrittenComment {
+    #[serde(flatten)]
+    comment: CommentJson,
+    /// Mentioned names that were not notified, usually because no such user sees the file. The others get a mail, if
+    /// the server sends mail and they want it.
+    not_notified: Vec<String>,
+}
+
+/// Comment on a file
+///
+/// Viewers can comment, too.
+#[utoipa::path(
+    post, path = "/files/comments/add", tag = "comments", operation_id = "add_comment", params(Root),
+    request_body = AddComment,
+    responses((status = 200, description = "The comment.", body = WrittenComment)),
+)]
+pub async fn add(
+    State(api): State<DriveApi>,
+    OwnOrSharedDrive(actor): OwnOrSharedDrive,
+    Document(asked): Document<AddComment>,
+) -> Result<Json<WrittenComment>> {
+    let (at, request) = (asked.file.at()?, asked.request_id.as_deref().filter(|id| !id.is_empty()));
+    let written = api.services().comments().post(&actor, at, &asked.text, request).await?;
+    Ok(Json(WrittenComment::new(&actor, written)))
+}
+
+#[derive(Deserialize, ToSchema)]
+pub struct EditComment {
+    #[serde(flatten)]
+    file: EntryReference,
+    comment: String,
+    #[schema(max_length = 2000)]
+    text: String,
+}
+
+/// Edit a comment of your own
+///
+/// Nobody is notified of the same comment again.
+#[utoipa::path(
+    post, path = "/files/comments/edit", tag = "comments", operation_id = "edit_comment", params(Root),
+    request_body = EditComment,
+    responses((status = 200, description = "The comment.", body = WrittenComment)),
+)]
+pub async fn edit(
+    State(api): State<DriveApi>,
+    OwnOrSharedDrive(actor): OwnOrSharedDrive,
+    Document(asked): Document<EditComment>,
+) -> Result<Json<WrittenComment>> {
+    let (at, number) = (asked.file.at()?, number_of(&asked.comment)?);
+    let written = api.services().comments().edit(&actor, at, number, &asked.text).await?;
+    Ok(Json(WrittenComment::new(&actor, written)))
+}
+
+#[derive(Deserialize, ToSchema)]
+pub struct DeleteComment {
+    #[serde(flatten)]
+    file: EntryReference,
+    comment: String,
+}
+
+/// Delete a comment permanently
+///
+/// Only its author and the owner of the file can.
+#[utoipa::path(
+    post, path = "/files/comments/delete", tag = "comments", operation_id = "delete_comment", params(Root),
+    request_body = DeleteComment,
+    responses((status = 200, description = "The comment was deleted.", body = Done)),
+)]
+pub async fn delete(
+    State(api): State<DriveApi>,
+    OwnOrSharedDrive(actor): OwnOrSharedDrive,
+    Document(asked): Document<DeleteComment>,
+) -> Result<Json<Done>> {
+    let (at, number) = (asked.file.at()?, number_of(&asked.comment)?);
+    api.services().comments().delete(&actor, at, number).await?;
+    Ok(Json(Done {}))
+}
+
+#[derive(Deserialize, ToSchema)]
+pub struct SuggestMentions {
+    #[serde(flatten)]
+    file: EntryReference,
+    /// The beginning of a name.
+    query: String,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct SuggestedMentions {
+    users: Vec<String>,
+}
+
+/// Find users to mention
+///
+/// Of the first twenty names that begin like this, it returns those who see the file. None are named if the setting
+/// `drive.suggest_users` is off.
+#[utoipa::path(
+    post, path = "/files/comments/suggest", tag = "comments", operation_id = "suggest_mentions", params(Root),
+    request_body = SuggestMentions,
+    responses((status = 200, description = "Names of other users.", body = SuggestedMentions)),
+)]
+pub async fn suggest(
+    State(api): State<DriveApi>,
+    OwnOrSharedDrive(actor): OwnOrSharedDrive,
+    Document(asked): Document<SuggestMentions>,
+) -> Result<Json<SuggestedMentions>> {
+    if asked.query.is_empty() {
+        return Err(DriveError::invalid("`query` must have the beginning of a name"));
+    }
+    name::QUERY.check(&asked.query).map_err(Error::DriveText)?;
+    let at = asked.file.at()?;
+    if !api.suggests_users() {
+        return Ok(Json(SuggestedMentions { users: Vec::new() }));
+    }
+    let users = api.services().comments().suggest(&actor, at, &asked.query).await?;
+    Ok(Json(SuggestedMentions { users }))
+}
+
+fn number_of(comment: &str) -> Result<u64> {
+    comment.parse::<u64>().map_err(|_| DriveError::from(Error::Refused(Refusal::NoSuchComment)))
+}
+
+impl CommentJson {
+    fn new(actor: &Actor, Comment { record, author }: Comment) -> Self {
+        let is_own = record.author == actor.user();
+        Self {
+            comment: record.number.to_string(),
+            author,
+            created: text_form::time(record.created_ms),
+            edited: record.edited_ms.map(text_form::time),
+            text: record.text,
+            may_edit: is_own,
+            may_delete: is_own || actor.member.is_none(),
+        }
+    }
+}
+
+impl WrittenComment {
+    fn new(actor: &Actor, Written { comment, not_notified }: Written) -> Self {
+        Self { comment: CommentJson::new(actor, comment), not_notified }
+    }
+}

@@ -1,0 +1,174 @@
+//! Comment service: comments on files, for their owner and the members who see them (docs/files/sharing.md).
+//! Owns: the form of a text, and the order of steps. Does not own: who may change which comment (cluster's `apply`),
+//! and who is told of one (`mentions`).
+
+mod mentions;
+
+use std::collections::BTreeSet;
+
+use onggi_cluster::id::{EntryId, UserId};
+use onggi_cluster::metadata::outcome::{Outcome, Refusal};
+use onggi_cluster::metadata::tree::command::{At, TreeChange};
+use onggi_cluster::metadata::tree::comments::{self, CommentChange, CommentRecord, MENTIONS_MAX};
+use onggi_cluster::metadata::tree::query;
+use onggi_storage_engine::format::Level;
+use sha2::{Digest, Sha256};
+
+use crate::drive::actor::Actor;
+use crate::drive::shares::{Result, ShareError, ShareService};
+use crate::drive::{DriveService, name};
+use crate::mail::MailService;
+use crate::{Error, Services, fresh};
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct CommentService {
+    drive: DriveService,
+    shares: ShareService,
+    mail: MailService,
+}
+
+pub struct Comment {
+    pub record: CommentRecord,
+    /// `None` if the user was deleted.
+    pub author: Option<String>,
+}
+
+pub struct CommentPage {
+    pub comments: Vec<Comment>,
+    /// The last number of this page, if there are more pages.
+    pub next: Option<u64>,
+}
+
+pub struct Written {
+    pub comment: Comment,
+    /// Mentioned names, as they were typed. It does not tell whether such a user exists.
+    pub not_notified: Vec<String>,
+}
+
+/// A file that the actor sees.
+struct File {
+    id: EntryId,
+    name: String,
+    /// The entries whose members see it, from the root down to the file itself. Never shown to the actor.
+    roots: Vec<EntryId>,
+}
+
+impl Services {
+    pub fn comments(&self) -> CommentService {
+        CommentService { drive: self.drive.clone(), shares: self.shares.clone(), mail: self.mail.clone() }
+    }
+}
+
+impl CommentService {
+    /// Returns the comments with numbers above `after`, oldest first.
+    pub async fn list(&self, actor: &Actor, at: At, after: u64, limit: usize) -> Result<CommentPage> {
+        let file = self.file(actor, at).await?.id;
+        let read = self.drive.read_within(actor, move |view, reach| match reach.holds(view, file)? {
+            true => comments::comments(view, reach.tree, file, after, limit + 1).map(Some),
+            false => Ok(None),
+        });
+        let mut records = read.await?.ok_or(Error::Refused(Refusal::NoSuchEntry))?;
+        let has_more = records.len() > limit;
+        records.truncate(limit);
+        let next = records.last().filter(|_| has_more).map(|last| last.number);
+        let authors: BTreeSet<UserId> = records.iter().map(|record| record.author).collect();
+        let names = self.shares.names(authors).await?;
+        let named = |record: CommentRecord| Comment { author: names.get(&record.author).cloned(), record };
+        Ok(CommentPage { comments: records.into_iter().map(named).collect(), next })
+    }
+
+    /// Repeated with the same `request` and text, it posts nothing, and only notifies those who were not notified yet.
+    pub async fn post(&self, actor: &Actor, at: At, text: &str, request: Option<&str>) -> Result<Written> {
+        let text = checked(text)?;
+        let token = token_of(request, &text);
+        self.write(actor, at, CommentChange::PostComment { token, text }).await
+    }
+
+    pub async fn edit(&self, actor: &Actor, at: At, number: u64, text: &str) -> Result<Written> {
+        let text = checked(text)?;
+        self.write(actor, at, CommentChange::EditComment { number, text }).await
+    }
+
+    pub async fn delete(&self, actor: &Actor, at: At, number: u64) -> Result<()> {
+        let file = self.file(actor, at).await?;
+        self.change(actor, file.id, CommentChange::DeleteComment { number }).await?;
+        Ok(())
+    }
+
+    async fn write(&self, actor: &Actor, at: At, change: CommentChange) -> Result<Written> {
+        let file = self.file(actor, at).await?;
+        let id = file.id;
+        let number = self.change(actor, id, change).await?;
+        let read = self.drive.read_within(actor, move |view, reach| comments::comment(view, reach.tree, id, number));
+        let record = read.await?.ok_or(Error::Refused(Refusal::NoSuchComment))?;
+        let not_notified = self.notify(actor, &file, &record).await?;
+        let author = actor.name_of(record.author).map(str::to_owned);
+        Ok(Written { comment: Comment { record, author }, not_notified })
+    }
+
+    /// Returns the number of the comment.
+    async fn change(&self, actor: &Actor, file: EntryId, change: CommentChange) -> Result<u64> {
+        self.drive.metadata.require_level(Level(3)).await?;
+        match self.drive.change(actor, TreeChange::Comment { file, change }).await? {
+            Outcome::Commented { number } => Ok(number),
+            outcome => Err(Error::unexpected(outcome).into()),
+        }
+    }
+
+    async fn file(&self, actor: &Actor, at: At) -> Result<File> {
+        let record = self.drive.entry(actor, at).await?.record;
+        if record.is_folder() {
+            return Err(Error::Refused(Refusal::NotAFile).into());
+        }
+        let id = record.id;
+        let read = self.drive.read_within(actor, move |view, reach| query::find(view, reach.tree, &At::Entry(id)));
+        let found = read.await?.ok_or(Error::Refused(Refusal::NoSuchEntry))?;
+        let roots = found.route.spots().iter().map(|folder| folder.id).chain([id]).collect();
+        Ok(File { id, name: found.name.name, roots })
+    }
+}
+
+/// Returns the text as it is stored.
+fn checked(text: &str) -> Result<String> {
+    let text = text.trim().replace("\r\n", "\n");
+    name::COMMENT.check(&text).map_err(Error::DriveText)?;
+    if text.is_empty() {
+        return Err(ShareError::Invalid("a comment must not be empty"));
+    }
+    if text.contains(|c: char| c.is_control() && c != '\n' && c != '\t') {
+        return Err(ShareError::Invalid("a comment must not contain control characters"));
+    }
+    if mentions::words(&text).len() > MENTIONS_MAX {
+        return Err(ShareError::Invalid("a comment can mention at most 20 people"));
+    }
+    Ok(text)
+}
+
+/// It covers the text, so that another text is not taken for a retry and dropped.
+fn token_of(request: Option<&str>, text: &str) -> [u8; 16] {
+    let mut token = [0_u8; 16];
+    match request {
+        // A text has no NUL, so the two parts cannot be confused.
+        Some(request) => token.copy_from_slice(&Sha256::digest(format!("{text}\0{request}").as_bytes())[..16]),
+        None => fresh::fill(&mut token),
+    }
+    token
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{MENTIONS_MAX, checked};
+
+    #[test]
+    fn a_text_is_trimmed_and_bounded() {
+        assert_eq!(checked(" <b>a</b>\r\n\tb \n").unwrap(), "<b>a</b>\n\tb");
+        let mentioning = |count: usize| (0..count).map(|user| format!("@u{user}")).collect::<Vec<_>>().join(" ");
+        assert!(checked(&"옹".repeat(2_000)).is_ok() && checked(&mentioning(MENTIONS_MAX)).is_ok());
+        let why = |text: &str| checked(text).unwrap_err().to_string();
+        assert_eq!(why(" \n"), "a comment must not be empty");
+        assert_eq!(why("a\u{1b}[2J"), "a comment must not contain control characters");
+        assert_eq!(why(&"옹".repeat(2_001)), "a comment has at most 2000 characters");
+        assert_eq!(why(&mentioning(MENTIONS_MAX + 1)), format!("a comment can mention at most {MENTIONS_MAX} people"));
+    }
+}

@@ -1,0 +1,197 @@
+//! Mentions: the people whom a comment names with `@`, and the mail to them.
+//! Does not own: who sees a file (`ShareService::enter`), and whether a person wants mail (`mail`).
+//! Invariant: nobody is notified who does not see the file, and no link contains a path.
+
+use futures::future::try_join_all;
+use onggi_cluster::id::{EntryId, UserId};
+use onggi_cluster::metadata::account::{self, UserRecord};
+use onggi_cluster::metadata::outcome::Refusal;
+use onggi_cluster::metadata::tree::command::At;
+use onggi_cluster::metadata::tree::comments::{CommentChange, CommentRecord, MENTIONS_MAX};
+
+use super::{CommentService, File};
+use crate::accounts::user_name;
+use crate::drive::actor::Actor;
+use crate::drive::name::folded;
+use crate::drive::shares::{Result, ShareError, SharedRoot};
+use crate::mail::Notice;
+use crate::{Error, Principal};
+
+/// Users whose access is checked for one list of suggestions.
+const CANDIDATES_MAX: usize = 20;
+
+impl CommentService {
+    /// Returns some other users who see the file, and whose names begin with the text, whatever its case.
+    pub async fn suggest(&self, actor: &Actor, at: At, beginning: &str) -> Result<Vec<String>> {
+        let file = self.file(actor, at).await?;
+        let (me, owner, beginning) = (actor.user(), actor.principal.user, folded(beginning));
+        let read = self.drive.metadata.read_system(move |view| {
+            let mut users = account::query::users(view)?;
+            users.retain(|user| user.id != me && user.enabled && folded(&user.name).starts_with(&beginning));
+            users.sort_by_cached_key(|user| (user.id != owner, folded(&user.name)));
+            users.truncate(CANDIDATES_MAX);
+            Ok(users)
+        });
+        let users: Vec<UserRecord> = read.await?;
+        let mut checks = Vec::with_capacity(users.len());
+        for user in &users {
+            checks.push(self.link_for(user, owner, &file));
+        }
+        let links = try_join_all(checks).await?;
+        Ok(users.iter().zip(links).filter(|(_, link)| link.is_some()).map(|(user, _)| user.name.clone()).collect())
+    }
+
+    /// Notifies the mentioned people who were not notified of this comment before. Returns the names that it left out.
+    pub(super) async fn notify(&self, actor: &Actor, file: &File, comment: &CommentRecord) -> Result<Vec<String>> {
+        let (mut notified, mut left_out) = (Vec::<UserId>::new(), Vec::new());
+        for (name, user) in self.mentioned(&comment.text).await? {
+            let Some(user) = user else {
+                left_out.push(name);
+                continue;
+            };
+            if user.id == comment.author || comment.notified.contains(&user.id) || notified.contains(&user.id) {
+                continue;
+            }
+            if comment.notified.len() + notified.len() >= MENTIONS_MAX {
+                left_out.push(name);
+                continue;
+            }
+            match self.notify_one(actor, file, comment, &user).await {
+                Ok(true) => notified.push(user.id),
+                Ok(false) => left_out.push(name),
+                // The comment is stored, so the request succeeds.
+                Err(error) => {
+                    tracing::warn!(%error, "cannot notify a user of a mention");
+                    left_out.push(name);
+                }
+            }
+        }
+        // Noted after the mail is stored, so that a crash in between repeats a mail instead of losing it.
+        if !notified.is_empty() {
+            let note = CommentChange::NoteNotified { number: comment.number, users: notified };
+            if let Err(error) = self.change(actor, file.id, note).await {
+                tracing::warn!(%error, "cannot note who was notified of a comment");
+            }
+        }
+        Ok(left_out)
+    }
+
+    /// Returns false if the user does not see the file.
+    async fn notify_one(&self, actor: &Actor, file: &File, comment: &CommentRecord, to: &UserRecord) -> Result<bool> {
+        let Some(link) = self.link_for(to, actor.principal.user, file).await? else { return Ok(false) };
+        let by = actor.name_of(comment.author).unwrap_or_default().to_owned();
+        let notice = Notice::Mention { by, file: file.name.clone(), text: comment.text.clone(), link };
+        self.mail.notify(to.id, notice).await?;
+        Ok(true)
+    }
+
+    /// Returns each mentioned name, with its user if there is one.
+    async fn mentioned(&self, text: &str) -> Result<Vec<(String, Option<UserRecord>)>> {
+        let typed: Vec<String> = words(text).into_iter().map(str::to_owned).collect();
+        if typed.is_empty() {
+            return Ok(Vec::new());
+        }
+        let read = self.drive.metadata.read_system(move |view| {
+            let users = account::query::users(view)?;
+            let mut found = Vec::with_capacity(typed.len());
+            for word in &typed {
+                let user = named(&users, word).or_else(|| named(&users, bare(word)));
+                found.push((bare(word).to_owned(), user));
+            }
+            Ok(found)
+        });
+        Ok(read.await?)
+    }
+
+    /// Returns where the web page shows the file to the user, or `None` if the user does not see it.
+    async fn link_for(&self, user: &UserRecord, owner: UserId, file: &File) -> Result<Option<String>> {
+        let id = file.id;
+        if !user.enabled {
+            return Ok(None);
+        }
+        if user.id == owner {
+            return Ok(Some(page_address(None, id)));
+        }
+        let who = Principal::new(user.clone(), String::new());
+        for folder in &file.roots {
+            let root = SharedRoot { owner, folder: *folder };
+            let member = match self.shares.enter(&who, "", root).await {
+                Ok(member) => member,
+                Err(ShareError::Service(Error::Refused(Refusal::NotAMember))) => continue,
+                Err(error) => return Err(error),
+            };
+            // The file may have moved meanwhile.
+            if self.drive.read_within(&member, move |view, reach| reach.holds(view, id)).await? {
+                return Ok(Some(page_address(Some(root), id)));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// The preview of a file with its comments, by ids, so that it survives moves (`api/place.ts` of the web page).
+fn page_address(root: Option<SharedRoot>, file: EntryId) -> String {
+    let (page, home) = match root {
+        Some(root) => ("with-me", format!("/:{}-{:016x}", root.owner.0, root.folder.0)),
+        None => ("drive", String::new()),
+    };
+    format!("/{page}?comments&preview={home}id:{:016x}", file.0)
+}
+
+fn named(users: &[UserRecord], name: &str) -> Option<UserRecord> {
+    user_name::choose(users.iter().collect::<Vec<&UserRecord>>(), name, |user| user.name.as_str()).cloned()
+}
+
+/// Returns the different words after an `@` that begins a word. They may contain `@`, like user names. It ends
+/// with the first one that is too many.
+pub(super) fn words(text: &str) -> Vec<&str> {
+    let is_of_name = |c: char| c.is_alphanumeric() || "-_.@+".contains(c);
+    let (mut found, mut end) = (Vec::<&str>::new(), 0);
+    for (at, _) in text.match_indices('@') {
+        if at < end || text[..at].ends_with(char::is_alphanumeric) {
+            continue;
+        }
+        let word = text[at + 1..].split(|c: char| !is_of_name(c)).next().unwrap_or_default();
+        end = at + 1 + word.len();
+        if !bare(word).is_empty() && !found.iter().any(|known| user_name::is_same(bare(known), bare(word))) {
+            found.push(word);
+        }
+        if found.len() > MENTIONS_MAX {
+            break;
+        }
+    }
+    found
+}
+
+/// Without the punctuation that more likely belongs to the sentence than to the name.
+fn bare(word: &str) -> &str {
+    word.trim_end_matches(['.', '-', '@'])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{EntryId, SharedRoot, UserId, bare, page_address, words};
+
+    #[test]
+    fn a_mention_begins_a_word_and_ends_before_punctuation() {
+        for (text, expected) in [
+            ("@ana, ask (@ben) or @ana.", "ana ben"),
+            ("ask @Ana... @ana/@ben\n@민수 님", "Ana ben 민수"),
+            ("@ana@example.com's and @j.r-x", "ana@example.com j.r-x"),
+            ("write to ana@example.com @ noon @. @@", ""),
+        ] {
+            assert_eq!(words(text).into_iter().map(bare).collect::<Vec<_>>().join(" "), expected, "{text}");
+        }
+    }
+
+    /// tests/console/browser/comments.test.mjs opens such addresses.
+    #[test]
+    fn a_link_has_only_ids() {
+        let root = SharedRoot { owner: UserId(7), folder: EntryId(255) };
+        assert_eq!(page_address(None, EntryId(10)), "/drive?comments&preview=id:000000000000000a");
+        assert_eq!(
+            page_address(Some(root), EntryId(10)),
+            "/with-me?comments&preview=/:7-00000000000000ffid:000000000000000a"
+        );
+    }
+}

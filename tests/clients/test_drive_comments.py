@@ -1,0 +1,117 @@
+"""Comments on files, through the described API and the command line: who reads and writes them, and until when."""
+
+import json
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+import requests
+
+from contract import Contract
+from drive_user import PASSWORD, administer, sign_up
+
+
+@pytest.fixture(scope="module")
+def people(drive_server):
+    """An owner, a viewer and a stranger."""
+    users = [sign_up(Path(os.environ["ONGGI_BIN"]), drive_server, name) for name in ("kim.o", "kim.v", "kim.s")]
+    document = requests.get(f"{users[0].url}/docs/openapi.json", verify=str(users[0].ca_file), timeout=60).json()
+    return [Contract(document, user) for user in users]
+
+
+def store(owner, path):
+    return owner.ask("post", "/files/upload", params={"path": path}, data=path.encode()).json()["id"]
+
+
+def share(owner, member, path):
+    """Returns the root under which the member, a viewer, finds it."""
+    owner.ask("post", "/members/set", json={"path": path, "user": member.user.name})
+    shared = member.ask("post", "/shared/list").json()
+    return next(one["root"] for one in shared["folders"] + shared["files"] if path.endswith(f"/{one['name']}"))
+
+
+def ask(who, operation, root=None, **fields):
+    return who.ask("post", f"/files/comments/{operation}", params={"root": root} if root else {}, json=fields)
+
+
+def statuses(who, root, file):
+    """Of every operation, on the first comment of the file."""
+    text, comment = {"text": "a"}, {"comment": "1"}
+    fields = {"list": {}, "suggest": {"query": "k"}, "add": text, "edit": text | comment, "delete": comment}
+    return {ask(who, operation, root, id=file, **more).status_code for operation, more in fields.items()}
+
+
+def test_a_conversation(people):
+    owner, viewer, _ = people
+    file = store(owner, "/private/talk/a.txt")
+    root = share(owner, viewer, "/private/talk")
+    assert ask(owner, "suggest", id=file, query="KIM").json()["users"] == ["kim.v"]
+    assert ask(viewer, "suggest", root, id=file, query="kim").json()["users"] == ["kim.o"]
+
+    asked = {"id": file, "text": "<b>See</b> @Kim.V, @kim.s and @nobody.", "request_id": "one"}
+    first = ask(owner, "add", **asked).json()
+    assert (first["text"], first["not_notified"]) == (asked["text"], ["kim.s", "nobody"])
+    assert ask(owner, "add", **asked).json() == first
+    answer = ask(viewer, "add", root, path="/a.txt", text="Seen").json()["comment"]
+    edited = ask(viewer, "edit", root, id=file, comment=answer, text="Seen, @kim.o @kim.s").json()
+    assert edited["edited"] and edited["not_notified"] == ["kim.s"]
+
+    owner.ask("post", "/files/move", json={"from": file, "to": "/private/talk/b.txt"})
+    page = ask(viewer, "list", root, path="/b.txt", limit=1).json()
+    rest = ask(viewer, "list", root, path="/b.txt", limit=1, cursor=page["cursor"]).json()
+    shown = [(one["author"], one["may_edit"], one["may_delete"]) for one in page["comments"] + rest["comments"]]
+    assert (shown, rest["cursor"]) == ([("kim.o", False, False), ("kim.v", True, True)], None)
+
+    assert ask(viewer, "edit", root, id=file, comment=first["comment"], text="forged").status_code == 403
+    assert ask(viewer, "delete", root, id=file, comment=first["comment"]).status_code == 403
+    assert ask(owner, "edit", id=file, comment=answer, text="forged").status_code == 403
+    assert [ask(owner, "delete", id=file, comment=answer).status_code for _ in range(2)] == [200, 404]
+    for text in (" ", "a\x1b", " ".join(f"@u{number}" for number in range(21))):
+        assert ask(owner, "add", id=file, text=text).status_code == 400
+    assert ask(owner, "add", path="/private", text="a").json()["error"]["code"] == "not_a_file"
+    owner.done |= viewer.done
+    owner.covers("comments")
+
+
+def test_only_who_sees_the_file_now(people, drive_server):
+    owner, viewer, stranger = people
+    inside, outside = store(owner, "/open/a.txt"), store(owner, "/closed/b.txt")
+    root = share(owner, viewer, "/open")
+    assert ask(viewer, "add", root, id=inside, text="mine").status_code == 200
+    assert ask(owner, "add", id=outside, text="@kim.v").json()["not_notified"] == ["kim.v"]
+    assert statuses(viewer, root, outside) == statuses(stranger, root, inside) == statuses(stranger, None, inside) == {404}
+    link = owner.ask("post", "/links/create", json={"path": "/open", "role": "edit"}).json()["url"].rsplit("/", 1)[1]
+    assert owner.ask("post", "/files/comments/list", token=link, json={"id": inside}).status_code == 401
+
+    trashed = owner.ask("post", "/files/delete", json={"id": inside}).json()["trashed"]
+    assert statuses(viewer, root, inside) == {404}
+    owner.ask("post", "/files/undelete", json={"trashed": trashed})
+    assert len(ask(viewer, "list", root, id=inside).json()["comments"]) == 1
+    owner.ask("post", "/members/remove", json={"path": "/open", "user": "kim.v"})
+    assert statuses(viewer, root, inside) == {404}
+    assert ask(owner, "add", id=inside, text="@kim.v").json()["not_notified"] == ["kim.v"]
+    assert [one["text"] for one in ask(owner, "list", id=inside).json()["comments"]] == ["mine", "@kim.v"]
+
+    leaver = Contract(owner.document, sign_up(Path(os.environ["ONGGI_BIN"]), drive_server, "leaver"))
+    ask(leaver, "add", share(owner, leaver, "/closed/b.txt"), path="/b.txt", text="bye")
+    administer(Path(os.environ["ONGGI_BIN"]), drive_server, "user", "delete", "leaver")
+    assert [one["author"] for one in ask(owner, "list", id=outside).json()["comments"]] == ["kim.o", None]
+
+
+def test_the_command_line(people, tmp_path):
+    owner, viewer, _ = people
+    store(owner, "/terminal/a.txt")
+    inside = ["--in", share(owner, viewer, "/terminal")]
+
+    def drive(*arguments, input=None):
+        command = [os.environ["ONGGI_BIN"], "drive", "--home", str(tmp_path), *arguments]
+        return subprocess.run(command, input=input, text=True, capture_output=True, timeout=120, check=True)
+
+    drive("login", viewer.user.url, "--user", "kim.v", "--ca", str(viewer.user.ca_file), "--password-stdin", input=PASSWORD)
+    assert "not notified: kim.s " in drive(*inside, "comment", "/a.txt", "@kim.o @kim.s").stderr
+    drive(*inside, "comment", "/a.txt", "one\ntwo\u202e", "--edit", "1")
+    head, *lines = drive(*inside, "comments", "/a.txt").stdout.splitlines()
+    assert head.startswith("1  kim.v  ") and lines == ["    one", "    two\\u202e"]
+    drive(*inside, "uncomment", "/a.txt", "1")
+    assert json.loads(drive(*inside, "--json", "comments", "/a.txt").stdout) == []
