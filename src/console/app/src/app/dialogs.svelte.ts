@@ -5,7 +5,7 @@ export type Open =
   | { is: 'new folder' | 'rewind' | 'activity'; folder: string }
   | { is: 'rename' | 'share'; entry: Entry }
   | { is: 'versions'; entry: FileEntry; among: Entry[] }
-  | { is: 'edit'; entry: FileEntry }
+  | { is: 'edit' | 'comments'; entry: FileEntry }
   | { is: 'move' | 'copy'; entries: Entry[] }
   | { is: 'keys' }
 

@@ -102,7 +102,7 @@ const previewedNow = () => new URLSearchParams(location.search).get('preview')
 
 /** Returns the URL of the open page with the preview of a file, or without any. */
 function withPreview(path: string | null): string {
-  const others = [...new URLSearchParams(location.search)].filter(([name]) => name !== 'preview')
+  const others = [...new URLSearchParams(location.search)].filter(([name]) => name !== 'preview' && name !== 'comments')
   const query = String(new URLSearchParams(path === null ? others : [...others, ['preview', path]]))
   return location.pathname + (query && `?${query.replaceAll('%2F', '/')}`)
 }

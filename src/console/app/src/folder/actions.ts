@@ -119,6 +119,7 @@ export function menuOf(entries: Entry[], among: Entry[]): Item[] {
     one && !isInFolder && { word: 'show_folder', icon: 'folder', run: () => router.go(driveAddress(parentOf(one.path))), isExtra: true },
     one && !isShared(one.path) && { word: 'share', icon: 'link', run: () => (dialogs.open = { is: 'share', entry: one }) },
     !entries.some(({ path }) => isShared(path)) && { word: stars.areOnAll(entries) ? 'star_remove' : 'star_add', icon: 'star', run: () => void toggleStars(entries), isPlain: true },
+    file && { word: 'comments', icon: 'comment', run: () => (dialogs.open = { is: 'comments', entry: file }), isExtra: true },
     isOpen && one && { word: 'rename', icon: 'pen', run: () => (dialogs.open = { is: 'rename', entry: one }) },
     isOpen && { word: 'move', icon: 'move', run: () => (dialogs.open = { is: 'move', entries }) },
     isOpen && { word: 'copy', icon: 'copy', run: () => (dialogs.open = { is: 'copy', entries }) },

@@ -4,6 +4,7 @@
   import { router } from '../app/route.svelte'
   import { toasts } from '../app/toasts.svelte'
   import * as actions from '../folder/actions'
+  import Dialog from '../ui/Dialog.svelte'
   import Conflict from '../upload/Conflict.svelte'
   import FilesFromApps from '../upload/FilesFromApps.svelte'
   import { managing, t } from '../words/words'
@@ -39,6 +40,11 @@
 {:else if open?.is === 'edit'}
   {@const { entry } = open}
   {#await import('./Editor.svelte').catch(unloaded) then loaded}{#if loaded}<loaded.default {entry} {close} />{/if}{/await}
+{:else if open?.is === 'comments'}
+  {@const { id, name } = open.entry}
+  {#await managing(import('./Comments.svelte')).catch(unloaded) then loaded}
+    {#if loaded}<Dialog title={t('comments_of', { name })} {close} side><loaded.default of={id} /></Dialog>{/if}
+  {/await}
 {:else if open?.is === 'rewind'}
   {@const { folder } = open}
   {#await import('./Rewind.svelte').catch(unloaded) then loaded}{#if loaded}<loaded.default {folder} {close} />{/if}{/await}

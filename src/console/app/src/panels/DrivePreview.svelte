@@ -7,9 +7,13 @@
   import { router } from '../app/route.svelte'
   import { toasts } from '../app/toasts.svelte'
   import { menuOf } from '../folder/actions'
+  import type { Item } from '../folder/EntryMenu.svelte'
   import { folder } from '../folder/folder.svelte'
   import { office } from '../folder/office.svelte'
   import { parentOf } from '../folder/path'
+  import Notice from '../ui/Notice.svelte'
+  import { inWords } from '../words/errors'
+  import { managing, t } from '../words/words'
   import Preview from './Preview.svelte'
 
   const { path }: { path: string } = $props()
@@ -31,9 +35,25 @@
     return () => (isWanted = false)
   })
 
-  const itemsOf = (file: FileEntry) => menuOf([file], []).filter(({ word }) => ['edit', 'share', 'versions'].includes(word))
+  /** The link in the mail about a mention asks for them. */
+  let showsComments = $state(new URLSearchParams(location.search).has('comments'))
+
+  const itemsOf = (file: FileEntry): Item[] => [
+    ...menuOf([file], []).filter(({ word }) => ['edit', 'share', 'versions'].includes(word)),
+    { word: 'comments', icon: 'comment', run: () => (showsComments = !showsComments) },
+  ]
 </script>
 
+{#snippet comments(file: FileEntry)}
+  <section aria-label={t('comments')}>
+    {#await managing(import('./Comments.svelte')) then { default: Comments }}
+      {#key file.id}<Comments of={file.id} />{/key}
+    {:catch error}
+      <Notice>{inWords(error)}</Notice>
+    {/await}
+  </section>
+{/snippet}
+
 {#if entry}
-  <Preview {entry} {among} {itemsOf} close={router.closePreview} stepped={(file) => router.preview(file.path)} officeOf={(file) => office.opener(file)} thumbnailOf={files.thumbnailAddress} />
+  <Preview {entry} {among} {itemsOf} beside={showsComments ? comments : undefined} close={router.closePreview} stepped={(file) => router.preview(file.path)} officeOf={(file) => office.opener(file)} thumbnailOf={files.thumbnailAddress} />
 {/if}

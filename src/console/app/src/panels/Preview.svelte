@@ -1,6 +1,7 @@
 <!-- Shows a file in the whole window. The arrow keys go through the files around it, and so do swipes on a picture.
      Content never becomes part of the page: images and media have their own elements, PDFs a frame, text stays text. -->
 <script lang="ts">
+  import type { Snippet } from 'svelte'
   import * as files from '../api/files'
   import type { Entry, FileEntry } from '../api/types'
   import type { Item } from '../folder/EntryMenu.svelte'
@@ -28,8 +29,10 @@
     itemsOf?: (file: FileEntry) => Item[]
     /** Returns how to open a file in the office editor, if that knows its type. */
     officeOf?: (file: FileEntry) => (() => void) | undefined
+    /** A panel beside the file. In a narrow window it takes the file's place. */
+    beside?: Snippet<[FileEntry]>
   }
-  const { entry, among, close, stepped, itemsOf, officeOf, thumbnailOf, addressOf = (path, inline) => files.contentAddress(path, { inline }) }: Props = $props()
+  const { entry, among, close, stepped, itemsOf, officeOf, beside, thumbnailOf, addressOf = (path, inline) => files.contentAddress(path, { inline }) }: Props = $props()
 
   const list = $derived(among.filter((other) => other.type === 'file'))
   let shown = $derived(entry)
@@ -60,7 +63,7 @@
   }
 
   function key(event: KeyboardEvent) {
-    if (event.altKey || event.metaKey || (event.target as Element).matches('video, audio, select, [data-scrolls]')) return
+    if (event.altKey || event.metaKey || (event.target as Element).matches('video, audio, select, [data-scrolls], .beside *')) return
     // The focus must not leave the dialog with the text that has it.
     if (['ArrowLeft', 'ArrowRight'].includes(event.key) && (event.target as Element).closest('.stage')) (event.currentTarget as HTMLElement).focus()
     if (event.key === 'ArrowLeft') step(-1)
@@ -82,7 +85,7 @@
       <a href={addressOf(shown.path, false)} download={shown.name} title={bytes(shown.size)}><Icon name="download" size={18} />{t('download')}</a>
     </div>
   </div>
-  <div class={['stage', (kind !== 'pdf' || navigator.pdfViewerEnabled) && kind, { zoomed }]}>
+  <div class={['stage', (kind !== 'pdf' || navigator.pdfViewerEnabled) && kind, { zoomed, aside: beside }]}>
     {#key address}
       {#if kind === 'image'}
         <button type="button" class="zoom" onclick={() => (zoomed = !zoomed)} ontouchstart={({ touches }) => (touched = touches.length === 1 ? touches[0] : undefined)} ontouchend={swiped}>
@@ -106,6 +109,7 @@
       {/if}
     {/key}
   </div>
+  {#if beside}<div class="beside">{@render beside(shown)}</div>{/if}
 </Dialog>
 
 <style>
@@ -151,6 +155,18 @@
     background: var(--surface-sunken);
     border-top: 1px solid var(--line);
   }
+  .aside {
+    margin-inline-end: 24rem;
+  }
+  .beside {
+    grid-area: 2 / 1 / 3 / -1;
+    justify-self: end;
+    width: 24rem;
+    padding: var(--gap-4);
+    overflow: auto;
+    border-top: 1px solid var(--line);
+    border-inline-start: 1px solid var(--line);
+  }
   .zoom {
     display: grid;
     place-items: center;
@@ -184,6 +200,13 @@
   }
   /* The actions go to the bottom, where a thumb reaches them. */
   @media (max-width: 56rem) {
+    .aside {
+      display: none;
+    }
+    .beside {
+      width: 100%;
+      border-inline-start: 0;
+    }
     .tools {
       display: contents;
     }

@@ -148,6 +148,7 @@ export const en = {
   delete: 'Delete',
   share: 'Share',
   versions: 'Versions',
+  comments: 'Comments',
   preview: 'Preview',
   edit: 'Edit',
   rewind: 'Rewind to …',

@@ -151,6 +151,7 @@ export const ko: Table = {
   delete: '삭제',
   share: '공유',
   versions: '버전',
+  comments: '댓글',
   preview: '미리보기',
   edit: '편집',
   rewind: '되돌리기…',
