@@ -236,6 +236,7 @@ fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decisio
             draft.delete(SystemSpace.dropped_bucket(*user, *bucket));
             Ok(Outcome::Done)
         }
+        SystemChange::Transfer(change) => crate::transfer::change(draft, change),
         SystemChange::CreateRegionToken { token, expires_ms } => {
             region::apply::create_token(draft, *token, *expires_ms)
         }

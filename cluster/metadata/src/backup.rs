@@ -16,13 +16,16 @@ use crate::contents::Naming;
 use crate::error::{Error, ErrorKind, Result};
 use crate::field::{Field, Record};
 use crate::id::{BlobId, BucketId, OwnerKey, RequestId, UserId, VolumeId};
-use crate::key::{self, BucketSpace, Key, OwnerSpace, OwnerTableKey, Referent, SystemKey, SystemSpace};
+use crate::key::{
+    self, BucketKey, BucketSpace, Key, OwnerSpace, OwnerTableKey, Referent, SystemKey, SystemSpace, TreeKey,
+};
 use crate::lifecycle::LifecycleMarkRecord;
 use crate::master_keys::MasterKeysRecord;
 use crate::object::command::NewContent;
 use crate::object::{Content, references};
 use crate::outcome::{Outcome, Refusal};
 use crate::spread::SpreadKeysRecord;
+use crate::tree::TreeRecord;
 use crate::view::{KeyRange, MetadataView, record};
 
 /// A record as it is stored.
@@ -113,6 +116,7 @@ pub fn kept(key: &SystemKey) -> Kept {
         | SystemKey::IamUser { .. }
         | SystemKey::MirroredUser { .. }
         | SystemKey::UserHome(_)
+        | SystemKey::LinkHolder(_)
         | SystemKey::Person(_)
         | SystemKey::SpreadKeys(_)
         | SystemKey::UserRate(_)
@@ -153,6 +157,7 @@ pub fn kept(key: &SystemKey) -> Kept {
         | SystemKey::Levels
         | SystemKey::Volume(_)
         | SystemKey::Tolerance
+        | SystemKey::Transfer { .. }
         | SystemKey::DiskKind(_)
         | SystemKey::IamIndex(_)
         | SystemKey::IamTerm { .. }
@@ -213,6 +218,13 @@ pub fn translate(view: &dyn MetadataView, owner: OwnerKey, rows: &mut [StoredRow
             && let Some(restored) = id_here(view, blob)?
         {
             row.key = OwnerSpace(owner).reference(&Referent::Blob(restored)).into();
+        }
+        // A backup has no transfers, so nothing would end a seal.
+        if let Key::Bucket(_, BucketKey::Tree(TreeKey::Tree)) = key::parse(&row.key)? {
+            let mut tree = <TreeRecord as format::Record>::from_bytes(&row.value)?;
+            if tree.departure.take().is_some() {
+                row.value = format::Record::to_bytes_at(&tree, level.max(Level(3)));
+            }
         }
         let Some(mut naming) = Naming::read(&row.key, &row.value)? else { continue };
         if let Naming::Version(version) = &naming {

@@ -13,6 +13,7 @@ use crate::membership::RangeRecord;
 use crate::owner_change::OwnerChange;
 use crate::system_change::SystemChange;
 use crate::tree::command::TreeChange;
+use crate::tree::transfer::TransferStep;
 
 // Command format: the bytes of a command in a log entry. The first byte is the format level at which it was proposed.
 // Invariant: a release applies no command of a level that it does not know (`raft::state_machine`).
@@ -78,7 +79,13 @@ impl Change {
                 | OwnerChange::TreeBelow { change, .. }
                 | OwnerChange::TreeThroughTeam { change, .. }
                 | OwnerChange::TreeShared { change, .. } => {
-                    matches!(change, TreeChange::Move { .. } | TreeChange::Untrash { .. } | TreeChange::LinkCopy { .. })
+                    matches!(
+                        change,
+                        TreeChange::Move { .. }
+                            | TreeChange::Untrash { .. }
+                            | TreeChange::LinkCopy { .. }
+                            | TreeChange::Transfer { step: TransferStep::Arrive { .. }, .. }
+                    )
                 }
                 other => matches!(other, OwnerChange::DropBucket { .. }),
             },

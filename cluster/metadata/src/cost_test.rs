@@ -27,6 +27,7 @@ mod mail;
 mod objects;
 mod queries;
 mod system;
+mod transfers;
 mod trees;
 
 /// More than a cursor reads ahead for a page of `PAGE`.
@@ -254,6 +255,7 @@ fn measure_all(size: usize) -> Bed {
     trees::fill(&mut bed);
     objects::fill(&mut bed);
     queries::measure(&mut bed);
+    transfers::measure(&mut bed);
     trees::measure(&mut bed);
     objects::measure(&mut bed);
     mail::measure(&mut bed);

@@ -37,6 +37,7 @@ pub mod spread;
 pub mod system_change;
 #[cfg(any(test, feature = "simulation"))]
 pub mod testing;
+pub mod transfer;
 pub mod tree;
 pub mod upload;
 pub mod usage;

@@ -335,6 +335,7 @@ static TABLE: &[Row] = &[
             "CreateUploadBy.tags",
             "CreateUploadWith.tags",
             "NewFile.tags",
+            "RevisionRecord.tags",
             "ReplicaObject.tags",
             "ReplicaTags.tags",
         ],
@@ -374,6 +375,7 @@ static TABLE: &[Row] = &[
     row("the name", 4 * ENTRY_NAME_BYTES, &["EntryName.name", "EntryName.key", "ComparisonRecord.after"]),
     row("the label", characters(REVISION_LABEL_CHARACTERS), &["MarkRevision.label"]),
     row("the comment", characters(COMMENT_CHARACTERS), &["PostComment.text", "EditComment.text"]),
+    row("the label", characters(REVISION_LABEL_CHARACTERS), &["MarkRevision.label", "RevisionRecord.label"]),
     // For a member of a shared folder, it includes the user name.
     row(
         "the name of the device",

@@ -125,6 +125,11 @@ refusals! {
     76 => PathTooLong ("the path, or that of something in the folder, would be too long"),
     /// The history begins at `earliest_ms`.
     80 => TooFarBack { earliest_ms: u64 } ("the history of the drive does not go back that far"),
+    231 => FolderSealed ("the folder is just being given to another owner: try again"),
+    232 => NoSuchTransfer ("there is no such transfer"),
+    233 => StaleTransfer ("the transfer is past the point at which this was possible"),
+    234 => TransferExists ("this folder is already being given to somebody: cancel that first"),
+    235 => TooManyTransfers ("too many transfers are open: cancel one, or wait until one has ended"),
     81 => DeviceHeld (
         "this device deleted most of the drive within a minute: the owner can allow its deletions on the web page"
     ),

@@ -20,6 +20,7 @@ use crate::named_key::KeyChange;
 use crate::notification::NotificationTargetRecord;
 use crate::rate_limit::RateLimitRecord;
 use crate::region::{AccountsReport, HomeRevision, MirrorUser, NewRegion, RegionUpdate};
+use crate::transfer::TransferChange;
 
 /// Changes decided by the system group.
 #[derive(Clone, Debug, PartialEq, Field)]
@@ -115,6 +116,9 @@ pub enum SystemChange {
     /// Only for a deleted bucket: its number is never reused.
     #[tag(33)]
     UnmarkLifecycle { user: UserId, bucket: BucketId },
+    /// Needs format level 3.
+    #[tag(185)]
+    Transfer(TransferChange),
     #[tag(40)]
     CreateRegionToken { token: TokenId, expires_ms: u64 },
     /// Uses up the token. Repeating it with the same token and cluster does nothing, so that an interrupted

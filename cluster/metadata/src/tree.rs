@@ -7,6 +7,7 @@ pub mod comments;
 pub mod dav;
 pub mod helper_files;
 pub mod query;
+pub mod transfer;
 pub mod twins;
 
 use bytes::Bytes;
@@ -15,10 +16,11 @@ use crate::field::{Field, Record};
 use crate::id::{EntryId, LinkId, UploadId, UserId};
 use crate::object::{Checksum, Content, ETag, ObjectHeaders, Pairs};
 use crate::tree::command::AutoRename;
+use crate::tree::transfer::{Departure, TransferRun};
 
 // Trees: entries, revisions, the feed, the trash, upload sessions, share links.
 
-#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[derive(Clone, Debug, PartialEq, Record)]
 #[record("tree record")]
 pub struct TreeRecord {
     pub created_ms: u64,
@@ -32,6 +34,8 @@ pub struct TreeRecord {
     /// copied yet.
     pub reserved_bytes: u64,
     pub trash: Totals,
+    #[since(level = 3)]
+    pub departure: Option<Departure>,
 }
 
 /// Totals of the contents of a folder, or of the trash.
@@ -277,7 +281,7 @@ pub struct TrashRecord {
 }
 
 /// A copy of a large folder that is made in steps. No path leads to its contents.
-#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[derive(Clone, Debug, PartialEq, Record)]
 #[record("copy record")]
 pub struct CopyRecord {
     /// The path at which the copy will be linked.
@@ -293,6 +297,12 @@ pub struct CopyRecord {
     pub changed_ms: u64,
     /// Removal has begun: no entries can be added.
     pub purging: bool,
+    /// The contents of the original, to show the progress.
+    #[since(level = 3)]
+    pub original: Totals,
+    /// Set if the original is in another tree.
+    #[since(level = 3)]
+    pub arrival: Option<TransferRun>,
 }
 
 #[derive(Clone, Debug, PartialEq, Field)]

@@ -16,6 +16,7 @@ use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::replication::ReplicaContent;
 use crate::metadata::tree::command::TreeChange;
 use crate::metadata::tree::comments::CommentChange;
+use crate::metadata::tree::transfer::TransferStep;
 use crate::raft::Group;
 
 /// Cheap to clone.
@@ -97,6 +98,7 @@ fn of_tree(change: &TreeChange) -> WriteFor {
     match change {
         TreeChange::PutFile(put) => of_content(&put.content),
         TreeChange::Copy { .. } | TreeChange::BeginCopy { .. } | TreeChange::FillCopy { .. } => WriteFor::Naming,
+        TreeChange::Transfer { step: TransferStep::AddRevision { content, .. }, .. } => of_content(content),
         TreeChange::Save(save) if !save.is_move => WriteFor::Naming,
         // An append without bytes closes a session that has all of them.
         TreeChange::AppendSession(append) if append.part.content.bytes == 0 => WriteFor::Changing,

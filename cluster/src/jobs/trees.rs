@@ -264,6 +264,7 @@ impl Tree<'_> {
                 | Refusal::NoSuchUpload
                 | Refusal::NoSuchTrashItem
                 | Refusal::NoSuchCopy
+                | Refusal::FolderSealed
                 | Refusal::NoSuchEntry
                 | Refusal::NoSuchRevision
                 | Refusal::NoSuchBucket,

@@ -279,6 +279,10 @@ fn of_trees(bed: &mut Bed) {
         shared.holds_trashed(view, &item);
         comments::comments(view, space, file, 0, PAGE);
         comments::comment(view, space, file, 1);
+        crate::transfer::transfer(view, 1);
+        crate::transfer::link_holder(view, LinkId(id(1)));
+        crate::tree::transfer::names_below(view, space, root, file);
+        crate::tree::transfer::attachment::attachments(view, space, &[], PAGE);
         dav::dav(view, space, file);
         dav::entries_with(view, space, root, PAGE, |_| true);
         as_bucket::file_at(view, space, &path("gone1"));
@@ -291,6 +295,7 @@ fn of_trees(bed: &mut Bed) {
     measure! { bed, view, LINEAR:
         tree::session_parts(view, space, SESSION);
         tree::members(view, space, nested);
+        crate::transfer::transfers(view);
         shared_folder::shared(view, owner());
     }
 }

@@ -145,6 +145,7 @@ pub(super) fn records() -> Vec<Sample> {
         feed_floor: 3,
         reserved_bytes: 300,
         trash: totals(),
+        departure: None,
     };
     let trash = TrashRecord {
         seq: 300,
@@ -181,6 +182,8 @@ pub(super) fn records() -> Vec<Sample> {
         reserved: 70_000,
         changed_ms: 1_790_000_000_000,
         purging: true,
+        original: Totals::default(),
+        arrival: None,
     };
     let finished = FinishedSession { path: "/a".to_owned(), entry: file() };
     vec![

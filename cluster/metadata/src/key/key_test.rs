@@ -156,6 +156,8 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
             Key::System(SystemKey::DroppedBucket { user: UserId(2), bucket: BucketId(9) }),
         ),
         (SystemSpace.volume(VolumeId(300)), Key::System(SystemKey::Volume(VolumeId(300)))),
+        (SystemSpace.transfer(300), Key::System(SystemKey::Transfer { id: 300 })),
+        (SystemSpace.link_holder(LinkId([8; 16])), Key::System(SystemKey::LinkHolder(LinkId([8; 16])))),
         (SystemSpace.tolerance(), Key::System(SystemKey::Tolerance)),
         (SystemSpace.disk_kind(NodeId(2)), Key::System(SystemKey::DiskKind(NodeId(2)))),
         (SystemSpace.master_keys(), Key::System(SystemKey::MasterKeys)),

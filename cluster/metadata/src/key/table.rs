@@ -328,6 +328,10 @@ keys! {
         0x1C notified_user = NotifiedUser(UserId), notified_users();
         /// A mark: some node has to delete the remaining rows of the bucket.
         0x1D dropped_bucket = DroppedBucket { user: UserId, bucket: BucketId }, dropped_buckets();
+        /// `TransferRecord`
+        0xA8 transfer = Transfer { id: u64 }, transfers();
+        /// `UserId` of the user to whom the link was transferred.
+        0xA9 link_holder = LinkHolder(LinkId);
         /// `VolumeRecord`
         0x1E volume = Volume(VolumeId), volumes();
         /// `ToleranceRecord`

@@ -19,6 +19,7 @@ use crate::tree::{Author, comments, twins};
 mod below;
 mod brake;
 mod copy;
+mod departure;
 mod feed;
 mod finish;
 mod link;
@@ -31,6 +32,7 @@ mod rewind;
 mod save;
 mod session;
 mod target;
+mod transfer;
 mod trash;
 
 /// A change of one tree, with the parameters that all changes have.
@@ -69,6 +71,7 @@ pub(crate) fn create(draft: &mut Draft<'_>, owner: OwnerKey, name: &str) -> Deci
 
 pub(crate) fn change(draft: &mut Draft<'_>, owner: OwnerKey, change: &Change<'_>) -> Decision<Outcome> {
     let mut tree = TreeDraft::open(draft, owner, change.bucket, change.author)?;
+    let guard = departure::before(&tree, change.change)?;
     let outcome = match change.begin {
         Begin::Below(below) => {
             below::check(&tree, below)?;
@@ -87,6 +90,7 @@ pub(crate) fn change(draft: &mut Draft<'_>, owner: OwnerKey, change: &Change<'_>
         }
         Begin::Root => decide(&mut tree, change.change)?,
     };
+    departure::after(&mut tree, guard)?;
     tree.close(change.quota_bytes)?;
     Ok(outcome)
 }
@@ -128,6 +132,7 @@ fn decide(tree: &mut TreeDraft<'_, '_>, change: &TreeChange) -> Decision<Outcome
         TreeChange::FillCopy { copy, entries } => copy::fill_copy(tree, *copy, entries),
         TreeChange::LinkCopy { copy } => copy::link_copy(tree, *copy),
         TreeChange::DropCopy { copy, limit } => copy::drop_copy(tree, *copy, *limit),
+        TreeChange::Transfer { run, step } => transfer::step(tree, *run, step),
         TreeChange::NoteTwins(note) => twins::note(tree, note),
         TreeChange::LeaveMark { by, mark } => twins::leave_mark(tree, by, *mark),
         TreeChange::DeclareSession { session, bytes } => session::declare(tree, *session, *bytes),

@@ -8,6 +8,7 @@ use crate::object::command::{NewContent, WriteCondition};
 use crate::object::{Checksum, ChecksumType, ETag, ObjectHeaders, Pairs};
 use crate::tree::comments::CommentChange;
 use crate::tree::dav::DavRecord;
+use crate::tree::transfer::{TransferRun, TransferStep};
 use crate::tree::twins::{ComparisonRecord, OtherDriveId, SideEntry, TwinRecord, UnsettledRecord};
 use crate::tree::{EntryName, LinkRecord, MemberRole, SessionKind, TreePath};
 use crate::upload::{NewPart, PartReference};
@@ -87,6 +88,9 @@ pub enum TreeChange {
     /// Removes at most `limit` rows of a copy that was not linked.
     #[tag(36)]
     DropCopy { copy: EntryId, limit: u32 },
+    /// From level 3 on.
+    #[tag(185)]
+    Transfer { run: TransferRun, step: TransferStep },
     #[tag(37)]
     NoteTwins(NoteTwins),
     /// The drive that synchronises this one leaves a mark. Ignored if a later mark is known.

@@ -36,6 +36,7 @@ mod recent;
 mod rewind;
 mod saves;
 mod scenarios;
+mod transfers;
 mod upload_reserves;
 
 const TREE: BucketId = BucketId(1);

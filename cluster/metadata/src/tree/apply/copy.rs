@@ -136,7 +136,8 @@ pub(crate) fn begin_copy(
     rename: Option<&AutoRename>,
 ) -> Decision<Outcome> {
     let original = tree.find(&At::Entry(from))?.record;
-    let reserved = original.folder().ok_or(Refusal::NotAFolder)?.totals.bytes;
+    let original = original.folder().ok_or(Refusal::NotAFolder)?.totals;
+    let reserved = original.bytes;
     check_target(tree, from, to, rename)?;
     let id = tree.next_entry();
     // Older than the change that will link the copy, as everything that arrives with a folder must be.
@@ -150,6 +151,8 @@ pub(crate) fn begin_copy(
         reserved,
         changed_ms: tree.time_ms(),
         purging: false,
+        original,
+        arrival: None,
     };
     tree.record.reserved_bytes = tree.record.reserved_bytes.saturating_add(reserved);
     tree.bucket.draft.put(tree.space.copy(id), &copy);
@@ -305,7 +308,7 @@ impl TreeDraft<'_, '_> {
         self.bucket.draft.get(&self.space.copy(id))
     }
 
-    fn copy_under_way(&self, id: EntryId) -> Decision<CopyRecord> {
+    pub(super) fn copy_under_way(&self, id: EntryId) -> Decision<CopyRecord> {
         Ok(self.copy(id)?.filter(|copy| !copy.purging).ok_or(Refusal::NoSuchCopy)?)
     }
 

@@ -53,6 +53,7 @@ pub(crate) fn found(draft: &mut Draft<'_>, owner: OwnerKey, bucket: BucketId) ->
         feed_floor: 0,
         reserved_bytes: 0,
         trash: Totals::default(),
+        departure: None,
     };
     let root = EntryRecord {
         id: EntryId::ROOT,

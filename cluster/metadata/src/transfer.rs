@@ -1,0 +1,178 @@
+//! Transfers: the jobs that give a folder to another owner, and the holders of the links that went along
+//! (docs/internals/transfer.md).
+//! Does not own: the steps in the two trees (`tree::transfer`).
+//! Cost: listing and creating transfers reads all of them, `TRANSFERS_MAX` at most. Forwarding is linear in the links.
+
+use std::ops::ControlFlow;
+
+use crate::apply::{Decision, Draft};
+use crate::error::Result;
+use crate::field::{Field, Record};
+use crate::id::{EntryId, LinkId, UserId};
+use crate::key::SystemSpace;
+use crate::outcome::{Outcome, Refusal};
+use crate::tree::{EntryName, Totals};
+use crate::view::{MetadataView, record};
+
+const TRANSFERS_MAX: usize = 10_000;
+/// Transfers from one drive. The oldest one that has ended makes room for a new one.
+const OF_ONE_MAX: usize = 20;
+
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("transfer record")]
+pub struct TransferRecord {
+    /// Random.
+    pub id: u64,
+    /// Rises with each change.
+    pub step: u64,
+    /// The user who asked for it.
+    pub giver: UserId,
+    pub from: UserId,
+    pub to: UserId,
+    pub folder: EntryId,
+    pub name: EntryName,
+    /// The contents of the folder when it was given.
+    pub totals: Totals,
+    /// The size with history that an offer covers. `None` if no offer was needed.
+    pub bytes_max: Option<u64>,
+    pub state: TransferState,
+    /// The number of the latest attempt.
+    pub run: u64,
+    /// The hidden copy in the target's tree.
+    pub copy: Option<EntryId>,
+    pub created_ms: u64,
+    pub changed_ms: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub enum TransferState {
+    #[tag(1)]
+    Offered,
+    #[tag(2)]
+    Copying,
+    /// The source may be sealed, and the copy may be linked. It cannot be cancelled any more.
+    #[tag(3)]
+    Switching,
+    /// The copy is being removed.
+    #[tag(4)]
+    Stopping(TransferEnd),
+    #[tag(5)]
+    Ended(TransferEnd),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub enum TransferEnd {
+    #[tag(1)]
+    Done,
+    #[tag(2)]
+    Declined,
+    #[tag(3)]
+    Cancelled,
+    #[tag(4)]
+    QuotaExceeded,
+    /// The folder is larger than the offer covers.
+    #[tag(5)]
+    Grown,
+    /// The folder was deleted, or one of the owners was deleted or disabled.
+    #[tag(6)]
+    Gone,
+    #[tag(7)]
+    Failed,
+}
+
+impl TransferState {
+    pub fn is_running(self) -> bool {
+        matches!(self, Self::Copying | Self::Switching | Self::Stopping(_))
+    }
+
+    pub fn has_ended(self) -> bool {
+        matches!(self, Self::Ended(_))
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Field)]
+pub enum TransferChange {
+    #[tag(1)]
+    Create(TransferRecord),
+    /// Refused unless the record has the step after the stored one.
+    #[tag(2)]
+    Replace(TransferRecord),
+    /// Ignored unless the stored record has this step.
+    #[tag(3)]
+    Forget { id: u64, step: u64 },
+    /// Links that have moved on from `from` already keep their holder.
+    #[tag(4)]
+    ForwardLinks { from: UserId, to: UserId, links: Vec<LinkId> },
+}
+
+pub fn transfer(view: &dyn MetadataView, id: u64) -> Result<Option<TransferRecord>> {
+    record(view, &SystemSpace.transfer(id))
+}
+
+/// Returns all transfers, oldest first.
+pub fn transfers(view: &dyn MetadataView) -> Result<Vec<TransferRecord>> {
+    let mut rows = Vec::new();
+    view.scan(SystemSpace.transfers().bounds(), &mut |_, value| {
+        rows.push(TransferRecord::from_bytes(value));
+        ControlFlow::Continue(())
+    })?;
+    let mut all = Vec::with_capacity(rows.len());
+    for row in rows {
+        all.push(row?);
+    }
+    all.sort_by_key(|transfer| transfer.created_ms);
+    Ok(all)
+}
+
+/// Returns the user to whom a link was last transferred. The link may have been revoked since.
+pub fn link_holder(view: &dyn MetadataView, link: LinkId) -> Result<Option<UserId>> {
+    record(view, &SystemSpace.link_holder(link))
+}
+
+pub(crate) fn change(draft: &mut Draft<'_>, change: &TransferChange) -> Decision<Outcome> {
+    match change {
+        TransferChange::Create(new) => {
+            make_room(draft, new)?;
+            store(draft, new);
+        }
+        TransferChange::Replace(next) => {
+            let stored = transfer(draft.view(), next.id)?.ok_or(Refusal::NoSuchTransfer)?;
+            if next.step != stored.step + 1 {
+                return Err(Refusal::StaleTransfer.into());
+            }
+            store(draft, next);
+        }
+        TransferChange::Forget { id, step } => {
+            if transfer(draft.view(), *id)?.is_some_and(|stored| stored.step == *step) {
+                draft.delete(SystemSpace.transfer(*id));
+            }
+        }
+        TransferChange::ForwardLinks { from, to, links } => {
+            for link in links {
+                if link_holder(draft.view(), *link)?.is_none_or(|holder| holder == *from) {
+                    draft.put(SystemSpace.link_holder(*link), to);
+                }
+            }
+        }
+    }
+    Ok(Outcome::Done)
+}
+
+fn store(draft: &mut Draft<'_>, transfer: &TransferRecord) {
+    let stored = TransferRecord { changed_ms: draft.time_ms, ..transfer.clone() };
+    draft.put(SystemSpace.transfer(stored.id), &stored);
+}
+
+fn make_room(draft: &mut Draft<'_>, new: &TransferRecord) -> Decision<()> {
+    let all = transfers(draft.view())?;
+    let is_rival = |old: &TransferRecord| old.from == new.from && old.folder == new.folder && !old.state.has_ended();
+    if all.iter().any(|old| old.id == new.id || is_rival(old)) {
+        return Err(Refusal::TransferExists.into());
+    }
+    let of_one: Vec<&TransferRecord> = all.iter().filter(|old| old.from == new.from).collect();
+    if of_one.len() >= OF_ONE_MAX || all.len() >= TRANSFERS_MAX {
+        let oldest = of_one.iter().find(|old| old.state.has_ended()).ok_or(Refusal::TooManyTransfers)?;
+        draft.delete(SystemSpace.transfer(oldest.id));
+    }
+    Ok(())
+}

@@ -1,0 +1,94 @@
+//! Tests of the steps of a transfer. One tree is both the source and the target, which the steps do not notice.
+
+use super::*;
+use crate::tree::transfer::{ArrivingEntry, TransferRun, TransferStep};
+use crate::tree::{LinkRecord, MemberRole, Totals};
+
+fn bed() -> Bed {
+    let mut bed = Bed::new();
+    bed.group.level = Level(3);
+    bed.put("top/given/a", WriteMode::Add, false, 1);
+    bed.put("top/given/a", WriteMode::Overwrite, false, 2);
+    bed
+}
+
+fn step(bed: &mut Bed, number: u64, step: TransferStep) -> Outcome {
+    bed.change(TreeChange::Transfer { run: TransferRun { transfer: 7, number }, step })
+}
+
+fn place(parent: EntryId, text: &str) -> ArrivingEntry {
+    ArrivingEntry { parent, name: name(text), created_ms: 5 }
+}
+
+#[test]
+fn a_seal_refuses_every_change_in_the_folder_and_no_other() {
+    let mut bed = bed();
+    let (folder, entry) = (bed.entry("top/given"), bed.entry("top/given/a"));
+    let rev = query::revisions(&bed.group.records, space(), entry, None, 1).unwrap()[0].rev;
+    let label = TreeChange::MarkRevision { entry, rev, keep: Some(true), label: None };
+    let link = LinkRecord { entry, expires_ms: None, ..<LinkRecord as crate::field::Sample>::samples().remove(0) };
+    bed.change(TreeChange::CreateLink { link: link.clone() });
+
+    assert_eq!(step(&mut bed, 2, TransferStep::Depart { folder }), Outcome::Done);
+    let seen = bed.find("top/given/a").unwrap().record.changed_seq;
+    bed.change(label.clone());
+    assert!(bed.find("top/given/a").unwrap().record.changed_seq > seen, "the next pass would miss the label");
+    assert_eq!(refusal(&step(&mut bed, 1, TransferStep::Seal)), Some(&Refusal::StaleTransfer));
+    assert_eq!(step(&mut bed, 2, TransferStep::Seal), Outcome::Done);
+    assert_eq!(refusal(&step(&mut bed, 1, TransferStep::Stay)), Some(&Refusal::StaleTransfer));
+
+    let changes = [
+        label,
+        TreeChange::CreateFolder { path: path("top/given/b"), rename: None },
+        TreeChange::Move { from: At::Entry(entry), to: path("out"), rename: None },
+        TreeChange::Trash { at: At::Path(path("top")), expected_rev: None },
+        TreeChange::SetMember { folder, user: UserId(2), role: MemberRole::Viewer },
+        TreeChange::CountDownload { link: link.link },
+        TreeChange::RemoveLink { link: link.link },
+    ];
+    for change in changes {
+        assert_eq!(refusal(&bed.change(change.clone())), Some(&Refusal::FolderSealed), "{change:?}");
+    }
+    assert_eq!(refusal(&bed.put("top/beside", WriteMode::Add, false, 1)), None);
+
+    assert_eq!(refusal(&step(&mut bed, 3, TransferStep::Leave { links: vec![link.link] })), None);
+    assert_eq!(bed.live().into_keys().collect::<Vec<_>>(), ["top", "top/beside"]);
+    assert_eq!(query::link(&bed.group.records, space(), link.link).unwrap(), None);
+    bed.check();
+}
+
+#[test]
+fn a_copy_arrives_whole_with_its_history_and_only_from_the_latest_attempt() {
+    let mut bed = bed();
+    let original = bed.find("top/given/a").unwrap().record.file().unwrap().head.clone();
+    let begun = step(&mut bed, 1, TransferStep::BeginArrival { to: path("new"), rename: None });
+    let Outcome::CopyBegun { copy } = begun else { panic!("{begun:?}") };
+    let made = step(&mut bed, 1, TransferStep::AddFolder { copy, place: place(copy, "sub") });
+    let Outcome::EntryChanged(made) = made else { panic!("{made:?}") };
+    let (sub, outside) = (made.entry.id, bed.entry("top"));
+    let mut add = |number, place| {
+        let content = bed.content(original.bytes);
+        step(&mut bed, number, TransferStep::AddRevision { copy, place, content, revision: original.clone() })
+    };
+    for text in ["a", "a", "a", "gone"] {
+        assert_eq!(add(2, place(sub, text)), Outcome::Done);
+    }
+    assert_eq!(refusal(&add(1, place(sub, "late"))), Some(&Refusal::StaleTransfer));
+    assert_eq!(refusal(&add(2, place(outside, "b"))), Some(&Refusal::NoSuchEntry));
+
+    let entry = query::occupant(&bed.group.records, space(), sub, "gone").unwrap().unwrap();
+    let discarded = step(&mut bed, 2, TransferStep::Discard { copy, entry });
+    let Outcome::CopyBegun { copy: waste } = discarded else { panic!("{discarded:?}") };
+    bed.check();
+    assert_eq!(bed.change(TreeChange::DropCopy { copy: waste, limit: 10 }), Outcome::Purged { more: false });
+
+    let arrive = |totals| TransferStep::Arrive { copy, totals, links: Vec::new() };
+    assert_eq!(refusal(&step(&mut bed, 2, arrive(Totals::default()))), Some(&Refusal::SizeMismatch));
+    assert!(bed.find("new").is_none());
+    let totals = Totals { files: 1, folders: 1, bytes: 80, revisions: 2, revision_bytes: 160 };
+    assert_eq!(refusal(&step(&mut bed, 2, arrive(totals))), None);
+    assert_eq!(bed.find("new/sub/a").unwrap().record.file().unwrap().head.modified_ms, original.modified_ms);
+    // The check finds a new head whose number is not the greatest.
+    bed.put("new/sub/a", WriteMode::Overwrite, false, 1);
+    bed.check();
+}
