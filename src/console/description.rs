@@ -40,6 +40,7 @@ const ERROR: &str = "Error";
         (name = "revisions", description = "Current and earlier contents of files."),
         (name = "comments", description = "Comments on files, for their owners and members."),
         (name = "trash", description = "Deleted files and folders, until they are purged."),
+        (name = "transfers", description = "Folders that are given to another owner."),
         (name = "links", description = "Links for people without an account, as their creator manages them."),
         (name = "shared", description = "Operations for visitors of a share link."),
         (name = "members", description = "Folders that users share. Many operations take their `root` in the query."),

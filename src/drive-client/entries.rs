@@ -1,10 +1,13 @@
 //! Commands for files, folders and revisions: list, create, move, copy, delete and restore.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::Duration;
 
 use anyhow::Result;
 use onggi_base::text::counted;
 use onggi_client::output;
+use onggi_client::progress::{self, Line};
 use onggi_services::drive::name;
 use serde_json::{Value, json};
 
@@ -12,6 +15,8 @@ use super::client::{DriveClient, Entry, Page, Revision, Revisions};
 
 /// The most that the server sends at once.
 pub const PAGE_ENTRIES: u32 = 2000;
+
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Requests all entries of a folder, page by page.
 pub async fn all(client: &DriveClient, path: &str, recursive: bool) -> Result<Vec<Entry>> {
@@ -86,11 +91,34 @@ pub async fn create_folder(client: &DriveClient, path: &str, json: bool) -> Resu
     shown(&entry, "created", json)
 }
 
-/// Moves or copies an entry. `verb` is "move" or "copy".
-pub async fn relocate(client: &DriveClient, verb: &str, from: &str, to: &str, json: bool) -> Result<()> {
-    let argument = json!({ "from": from, "to": to });
-    let entry: Value = client.call(&format!("/files/{verb}"), &argument).await?;
-    shown(&entry, if verb == "move" { "moved to" } else { "copied to" }, json)
+pub async fn relocate(client: &DriveClient, from: &str, to: &str, json: bool) -> Result<()> {
+    let entry: Value = client.call("/files/move", &json!({ "from": from, "to": to })).await?;
+    shown(&entry, "moved to", json)
+}
+
+pub async fn copy(client: &DriveClient, from: &str, to: &str, json: bool) -> Result<()> {
+    let (argument, mut line) = (json!({ "from": from, "to": to }), Line::default());
+    let entry = tokio::select! {
+        entry = client.call::<Value>("/files/copy", &argument) => entry?,
+        never = show_progress(client, to, &mut line), if !json => match never {},
+    };
+    // The last figure is outdated, so the line is erased.
+    drop(line);
+    shown(&entry, "copied to", json)
+}
+
+async fn show_progress(client: &DriveClient, to: &str, line: &mut Line) -> Infallible {
+    let target = name::folded(to.trim_matches('/'));
+    loop {
+        tokio::time::sleep(PROGRESS_INTERVAL).await;
+        // An older server has no such operation, nor has a shared folder.
+        let answer: Value = client.call("/files/list_copies", &json!({})).await.unwrap_or_default();
+        let mut copies = answer["copies"].as_array().into_iter().flatten();
+        if let Some(copy) = copies.find(|copy| name::folded(text(&copy["to"]).trim_matches('/')) == target) {
+            let [done, all] = ["entries_done", "entries"].map(|field| copy[field].as_u64().unwrap_or(0));
+            line.show(format!("{} {done} of {all} files and folders", progress::bar(done, all)));
+        }
+    }
 }
 
 pub async fn delete(client: &DriveClient, path: &str, json: bool) -> Result<()> {

@@ -26,6 +26,7 @@ mod rewind;
 mod session;
 mod sharing;
 mod sync;
+mod transfers;
 mod upload;
 
 #[derive(Debug, Args)]
@@ -79,6 +80,21 @@ enum SignedIn {
     Mv { from: String, to: String },
     /// Copy a file or folder
     Cp { from: String, to: String },
+    /// Give a folder to another user, with its history, links and members
+    Give {
+        path: String,
+        /// The new owner, who must accept unless you are an admin
+        #[arg(long, value_name = "USER")]
+        to: String,
+    },
+    /// List the folders that you give or are offered
+    Transfers,
+    /// Accept a folder, by the ID that `transfers` shows
+    Accept { transfer: String },
+    /// Decline a folder, by the ID that `transfers` shows
+    Decline { transfer: String },
+    /// Cancel an offer or a running transfer, by the ID that `transfers` shows
+    Cancel { transfer: String },
     /// Move a file or folder to the trash
     Rm { path: String },
     /// List the trash
@@ -155,8 +171,13 @@ async fn execute(arguments: DriveArguments) -> Result<()> {
         SignedIn::Put(put) => upload::put(&client, &home, put, json).await,
         SignedIn::Get(get) => download::get(&client, get, json).await,
         SignedIn::Mkdir { path } => entries::create_folder(&client, &path, json).await,
-        SignedIn::Mv { from, to } => entries::relocate(&client, "move", &from, &to, json).await,
-        SignedIn::Cp { from, to } => entries::relocate(&client, "copy", &from, &to, json).await,
+        SignedIn::Mv { from, to } => entries::relocate(&client, &from, &to, json).await,
+        SignedIn::Cp { from, to } => entries::copy(&client, &from, &to, json).await,
+        SignedIn::Give { path, to } => transfers::give(&client, &path, &to, json).await,
+        SignedIn::Transfers => transfers::list(&client, json).await,
+        SignedIn::Accept { transfer } => transfers::answer(&client, "accept", &transfer, json).await,
+        SignedIn::Decline { transfer } => transfers::answer(&client, "decline", &transfer, json).await,
+        SignedIn::Cancel { transfer } => transfers::answer(&client, "cancel", &transfer, json).await,
         SignedIn::Rm { path } => entries::delete(&client, &path, json).await,
         SignedIn::Trash => entries::trash(&client, json).await,
         SignedIn::Undelete { item, to } => entries::undelete(&client, &item, to, json).await,

@@ -15,4 +15,5 @@ pub mod rewind;
 pub mod search;
 pub mod share;
 pub mod thumbnail;
+pub mod transfers;
 pub mod upload;

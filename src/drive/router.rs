@@ -25,6 +25,8 @@ use crate::cursor::{CursorKey, SealKey};
 use crate::operations::{
     account, activity, comments, download, entries, links, listing, members, presigned_upload, resume_upload,
     revisions, rewind, search, share, thumbnail, upload,
+    account, activity, download, entries, links, listing, members, presigned_upload, resume_upload, revisions, rewind,
+    search, share, thumbnail, transfers, upload,
 };
 
 /// Cheap to clone.
@@ -175,6 +177,7 @@ pub fn operations() -> Vec<UtoipaMethodRouter<DriveApi>> {
         routes!(entries::create_folder),
         routes!(entries::move_entry),
         routes!(entries::copy_entry),
+        routes!(entries::list_copies),
         routes!(entries::delete),
         routes!(entries::list_trash),
         routes!(entries::undelete),
@@ -200,6 +203,11 @@ pub fn operations() -> Vec<UtoipaMethodRouter<DriveApi>> {
         routes!(activity::activity),
         routes!(activity::star),
         routes!(activity::list_starred),
+        routes!(transfers::create),
+        routes!(transfers::list),
+        routes!(transfers::accept),
+        routes!(transfers::decline),
+        routes!(transfers::cancel),
         routes!(links::create),
         routes!(links::list),
         routes!(links::update),

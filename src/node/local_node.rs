@@ -160,6 +160,7 @@ impl StartingNode {
                 own.spawn("checks of the directory", |stop| ldap.run(stop));
             }
             own.spawn("mirror", |stop| mirror.run(stop));
+            own.spawn("transfers of folders", |stop| node.services.transfers.clone().run(stop));
             own.spawn("drives in other regions", |stop| drive_sync.run(stop));
         }
         node.has_place.store(true, Ordering::Release);

@@ -30,6 +30,7 @@ pub mod session;
 pub mod session_details;
 pub mod shares;
 pub mod thumbnails;
+pub mod transfer;
 pub mod whole_folder;
 
 use std::sync::Arc;

@@ -237,6 +237,7 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::NoSuchTrashItem
         | Refusal::NoSuchSession
         | Refusal::NoSuchLink
+        | Refusal::NoSuchTransfer
         | Refusal::NotAMember
         | Refusal::NoSuchGrant
         | Refusal::NoSuchMailLink
@@ -258,6 +259,7 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::TokenExists
         | Refusal::EntryExists { .. }
         | Refusal::GrantExists
+        | Refusal::TransferExists
         | Refusal::RegionExists
         | Refusal::RegionKnown { .. } => ErrorKind::AlreadyExists,
         Refusal::RootUser
@@ -284,6 +286,8 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         | Refusal::StaleRevision { .. }
         | Refusal::IntoItself
         | Refusal::ParentGone
+        | Refusal::StaleTransfer
+        | Refusal::TooManyTransfers
         | Refusal::TooFarBack { .. }
         | Refusal::TooManyComments { .. }
         | Refusal::TooManyOwnComments { .. }
@@ -349,6 +353,7 @@ fn kind_of_refusal(refusal: &Refusal) -> ErrorKind {
         // The copy was removed, because too much time passed between two of its steps. Copying again may succeed.
         Refusal::NoSuchCopy => ErrorKind::Unavailable,
         Refusal::NotYourComment => ErrorKind::Denied,
+        Refusal::FolderSealed => ErrorKind::Unavailable,
         Refusal::QuotaExceeded => ErrorKind::QuotaExceeded,
         Refusal::RequestTooOld => ErrorKind::OutcomeUnknown,
     }

@@ -51,6 +51,7 @@ use cluster::ClusterService;
 use drive::DriveService;
 use drive::shares::{ShareKey, ShareService};
 use mail::{MailOptions, MailService};
+use drive::transfer::TransferService;
 use metadata_access::MetadataAccess;
 use objects::ObjectService;
 use objects::encryption::EncryptionService;
@@ -94,6 +95,7 @@ pub struct Services {
     /// `None` without a directory.
     pub ldap: Option<LdapService>,
     pub handovers: HandoverService,
+    pub transfers: TransferService,
     pub accounts: AccountService,
     pub cluster: ClusterService,
     pub rate_limits: RateLimitService,
@@ -159,6 +161,7 @@ impl Services {
             ),
             mail,
             handovers: HandoverService::new(drive.clone(), buckets.clone(), identity.clone()),
+            transfers: TransferService::new(drive.clone()),
             drive,
             multipart: MultipartService::new(metadata.clone(), data, objects.clone(), encryption.clone()),
             encryption,

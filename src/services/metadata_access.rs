@@ -65,6 +65,11 @@ impl MetadataAccess {
         self.client.level()
     }
 
+    /// Returns whether this node leads the system group, as far as it knows.
+    pub fn leads_system(&self) -> bool {
+        self.client.leads_system()
+    }
+
     /// Returns the time that has come for certain, whatever this machine's clock says.
     pub fn now_ms(&self) -> u64 {
         self.client.now_ms()

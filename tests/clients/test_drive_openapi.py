@@ -250,6 +250,7 @@ def test_entries(api):
     assert api.ask("post", "/files/metadata", json={"path": "/entries"}).json()["type"] == "folder"
     assert api.ask("post", "/files/metadata", json={"path": "/nowhere"}).status_code == 404
     api.ask("post", "/files/copy", json={"from": "/entries/a.txt", "to": "/entries/b.txt", "rev": stored["rev"]})
+    assert api.ask("post", "/files/list_copies").json() == {"copies": []}
     api.ask("post", "/files/move", json={"from": "/entries/b.txt", "to": "/entries/folder/b.txt"})
     api.ask("get", "/files/download", params={"path": "/entries/a.txt", "inline": "1"})
     part = api.ask("post", "/files/download", json={"path": "/entries/a.txt"}, headers={"Range": "bytes=1-2"})

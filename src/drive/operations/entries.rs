@@ -9,6 +9,7 @@ use crate::entry_json::{Done, EntryJson, TrashJson};
 use crate::error::{DriveError, Result};
 use crate::request::{self, Document, EntryReference, OwnDrive, OwnOrSharedDrive, Root};
 use crate::router::DriveApi;
+use crate::text_form;
 use onggi_services::drive::entries::Entry;
 use onggi_services::drive::name;
 
@@ -79,7 +80,7 @@ pub async fn move_entry(
 /// Copy an entry, with everything below it
 ///
 /// The copy shows a folder as it was at one moment. Copying a hundred thousand files takes some seconds, and is
-/// completed even if the connection breaks off.
+/// completed even if the connection breaks off. `/files/list_copies` shows the progress.
 #[utoipa::path(
     post, path = "/files/copy", tag = "entries", operation_id = "copy", params(Root), request_body = Relocate,
     responses((status = 200, description = "The copy.", body = EntryJson)),
@@ -93,6 +94,41 @@ pub async fn copy_entry(
     let rev = asked.rev.as_deref().map(request::revision).transpose()?;
     let entry = api.drive().copy_entry(&actor, from, rev, to, asked.autorename).await?;
     Ok(Json(EntryJson::new(&actor, &entry)))
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct CopiesUnderWay {
+    copies: Vec<CopyUnderWay>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct CopyUnderWay {
+    /// The ID that the copy will have.
+    id: String,
+    /// The path that was asked for.
+    to: String,
+    /// Files and folders.
+    entries: u64,
+    entries_done: u64,
+}
+
+/// Show the progress of copies
+///
+/// These are the copies of folders with more than 1,000 entries that any node is making.
+#[utoipa::path(
+    post, path = "/files/list_copies", tag = "entries",
+    responses((status = 200, description = "The copies that are not complete.", body = CopiesUnderWay)),
+)]
+pub async fn list_copies(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive) -> Result<Json<CopiesUnderWay>> {
+    let mut copies = Vec::new();
+    for copy in api.drive().copies_under_way(&actor).await? {
+        let entries_done = copy.folder.folder().map_or(0, |folder| folder.totals.files + folder.totals.folders);
+        // Before format level 3, the size of the original is not stored.
+        let entries = entries_done.max(copy.original.files + copy.original.folders);
+        let (id, to) = (text_form::entry_id(copy.folder.id), name::path_text(&copy.to));
+        copies.push(CopyUnderWay { id, to, entries, entries_done });
+    }
+    Ok(Json(CopiesUnderWay { copies }))
 }
 
 // The trash: delete entries, list, restore and purge them.

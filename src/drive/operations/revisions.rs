@@ -1,5 +1,7 @@
 //! Revisions of a file: list, restore, keep and delete.
 
+use std::collections::BTreeSet;
+
 use axum::Json;
 use axum::extract::State;
 use serde::{Deserialize, Serialize};
@@ -46,8 +48,18 @@ pub async fn list_revisions(
     let before_rev = asked.before_rev.as_deref().map(request::revision).transpose()?;
     let limit = asked.limit.unwrap_or(PAGE_REVISIONS).clamp(1, PAGE_REVISIONS_MAX);
     let found = api.drive().revisions(&actor, asked.entry.at()?, before_rev, limit).await?;
-    let entries =
+    let mut entries: Vec<RevisionJson> =
         found.revisions.iter().map(|revision| RevisionJson::new(&actor, revision, found.of.head.rev)).collect();
+    // The owner sees who the other authors are: members, and earlier owners of the folder.
+    let authors = found.revisions.iter().map(|revision| revision.author.user).collect::<BTreeSet<_>>();
+    if actor.member.is_none() && authors.iter().any(|author| *author != actor.principal.user) {
+        let names = api.shares().names(authors).await?;
+        for (entry, revision) in entries.iter_mut().zip(&found.revisions) {
+            if let Some(name) = names.get(&revision.author.user) {
+                entry.author.clone_from(name);
+            }
+        }
+    }
     Ok(Json(RevisionPage { entries, has_more: found.has_more, is_deleted: found.of.trashed.is_some() }))
 }
 

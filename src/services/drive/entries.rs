@@ -7,7 +7,7 @@ use onggi_cluster::metadata::key::TreeSpace;
 use onggi_cluster::metadata::outcome::{EntryChanged, Outcome, Refusal};
 use onggi_cluster::metadata::tree::command::{At, AutoRename, TreeChange};
 use onggi_cluster::metadata::tree::query::{Found, OriginalsPage, Route, Walk, WalkPage, Whereabouts};
-use onggi_cluster::metadata::tree::{self, EntryRecord, Totals, TrashRecord, TreePath};
+use onggi_cluster::metadata::tree::{self, CopyRecord, EntryRecord, Totals, TrashRecord, TreePath};
 use onggi_cluster::metadata::view::MetadataView;
 use onggi_storage_engine::env::spawn;
 
@@ -211,6 +211,12 @@ const STEP_ENTRIES: usize = 1000;
 
 const STEP_ROWS: u32 = 1000;
 
+/// Copies that are looked at to report their progress.
+const COPIES_MAX: usize = 1000;
+
+/// A copy without a step for this long was abandoned.
+const STEP_MS_MAX: u64 = 60_000;
+
 /// The folder that is copied, in a snapshot.
 struct Original {
     moment: HeldView,
@@ -219,6 +225,14 @@ struct Original {
 }
 
 impl DriveService {
+    /// Returns the copies of large folders that any node is making.
+    pub async fn copies_under_way(&self, actor: &Actor) -> Result<Vec<CopyRecord>> {
+        let mut copies = self.read(actor, |view, tree| tree::query::copies(view, tree, None, COPIES_MAX)).await?;
+        let since_ms = self.metadata.now_ms().saturating_sub(STEP_MS_MAX);
+        copies.retain(|copy| copy.arrival.is_none() && !copy.purging && copy.changed_ms >= since_ms);
+        Ok(copies)
+    }
+
     /// Continues if the caller is dropped, because connections that wait for long often break.
     pub(crate) async fn copy_large_folder(
         &self,

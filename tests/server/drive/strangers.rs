@@ -18,15 +18,17 @@ const GOOGLE: &str = include_str!("../../../src/drive/compat/google.rs");
 /// Routes without a token: their responses are public, or the URL or cursor is the credential.
 const OPEN: [&str; 3] = ["/discovery/v1/apis/drive/v3/rest", "/t/{link}", "/2/files/list_folder/longpoll"];
 /// Operations that cannot name anything of another user.
-const OF_ONESELF: [(Method, &str); 8] = [
+const OF_ONESELF: [(Method, &str); 10] = [
     (Method::GET, "/account"),
     (Method::POST, "/files/create_folder"),
+    (Method::POST, "/files/list_copies"),
     (Method::POST, "/files/list_starred"),
     (Method::POST, "/files/list_trash"),
     (Method::POST, "/files/upload"),
     (Method::POST, "/members/count"),
     (Method::POST, "/members/suggest"),
     (Method::POST, "/shared/list"),
+    (Method::POST, "/transfers/list"),
 ];
 /// Optional fields that are set. The last two give an update something to change.
 const SET_IF_OPTIONAL: [&str; 4] = ["id", "trashed", "label", "password"];
@@ -56,6 +58,7 @@ struct Things {
     session: String,
     presigned: Value,
     link: Value,
+    offer: Value,
     cursor: Value,
     /// The root of a folder that is shared with another user.
     root: String,
@@ -81,6 +84,7 @@ impl Things {
             session: begun.rsplit_once('/').unwrap().1.to_owned(),
             presigned: presigned["upload"].clone(),
             link: ana.call("/links/create", json!({ "path": "/secret.txt" })).await.ok(),
+            offer: ana.call("/transfers/create", json!({ "path": "/folder", "user": "root" })).await.ok(),
             cursor: ana.call("/files/list", json!({ "path": "" })).await.ok()["cursor"].clone(),
             root: format!("{}-{}", ana_herself["id"], &folder["id"].as_str().unwrap()["id:".len()..]),
             file,
@@ -127,6 +131,7 @@ impl Things {
             (_, "path") => json!("/folder"),
             (_, "to") => json!("/mine"),
             (_, "trashed") => self.trashed.clone(),
+            (_, "transfer") => self.offer["id"].clone(),
             (_, "cursor") => self.cursor.clone(),
             (_, "root") => json!(self.root),
             (_, "user") => json!("root"),

@@ -15,7 +15,6 @@ use crate::operations::links;
 use crate::request::Origin;
 use crate::router::DriveApi;
 use crate::text_form;
-use onggi_services::drive::actor::Actor;
 use onggi_services::drive::shares::{LinkTerms, ShareError, Shared};
 use onggi_services::{Error, Secret};
 
@@ -131,7 +130,7 @@ pub async fn modify(
     if asked.settings.access.is_some() {
         return Err(refused_settings());
     }
-    let link = named(&api, &actor, &asked.url)?;
+    let link = named(&api, &asked.url)?;
     let changed = api.shares().update(&actor, link, asked.settings.terms(asked.remove_expiration)?).await;
     let shared = changed.map_err(not_found)?;
     Ok(Json(link_metadata(&shared, &origin)))
@@ -142,7 +141,7 @@ pub async fn revoke(
     OwnDrive(actor): OwnDrive,
     Argument(asked): Argument<Url>,
 ) -> Result<Json<Value>> {
-    let link = named(&api, &actor, &asked.url)?;
+    let link = named(&api, &asked.url)?;
     api.shares().revoke(&actor, link).await.map_err(not_found)?;
     Ok(Json(Value::Null))
 }
@@ -185,10 +184,10 @@ fn refused_settings() -> RouteError {
     RouteError::Tagged(tagged("settings_error", tag("invalid_settings")))
 }
 
-/// The ID of the caller's own link with this URL.
-fn named(api: &DriveApi, actor: &Actor, url: &str) -> Result<LinkId> {
+/// The ID of the link with this URL. Callers look it up among the user's own links.
+fn named(api: &DriveApi, url: &str) -> Result<LinkId> {
     let token = url.split(['?', '#']).next().and_then(|path| path.rsplit('/').next()).unwrap_or_default();
-    api.shares().link_of(actor, token).ok_or_else(|| RouteError::Tagged(tag("shared_link_not_found")))
+    api.shares().link_of(token).ok_or_else(|| RouteError::Tagged(tag("shared_link_not_found")))
 }
 
 fn not_found(error: ShareError) -> RouteError {

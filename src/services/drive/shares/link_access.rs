@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use onggi_cluster::id::UploadId;
+use onggi_cluster::id::{LinkId, UploadId, UserId};
 use onggi_cluster::metadata::outcome::Refusal;
+use onggi_cluster::metadata::transfer;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::{LinkRecord, LinkRole, SessionKind, TreePath};
 use subtle::ConstantTimeEq;
@@ -55,20 +56,20 @@ impl ShareService {
         }
         let top = stored.entry.ok_or_else(gone)?;
         if link.role != LinkRole::View {
-            self.rest_on(token, &link);
+            self.rest_on(token, &link, actor.principal.user);
         }
         Ok(LinkAccess { link, top, actor })
     }
 
-    /// Lets the request change something only while the link is valid, with the same role and password.
-    fn rest_on(&self, token: &str, link: &LinkRecord) {
+    /// Lets the request change something only while the link is valid, with the same owner, role and password.
+    fn rest_on(&self, token: &str, link: &LinkRecord, owner: UserId) {
         let admitted = Arc::new((self.clone(), token.to_owned(), link.role, link.password.clone()));
         standing::rests_on(move || {
             let admitted = admitted.clone();
             async move {
                 let (shares, token, role, password) = &*admitted;
-                match shares.open(token).await.map(|opened| opened.stored.link) {
-                    Ok(link) if link.role == *role && link.password == *password => Ok(()),
+                match shares.open(token).await.map(|opened| (opened.actor.principal.user, opened.stored.link)) {
+                    Ok((holder, link)) if holder == owner && link.role == *role && link.password == *password => Ok(()),
                     Err(ShareError::Service(error)) => Err(error),
                     _ => Err(Error::AccessDenied),
                 }
@@ -78,9 +79,15 @@ impl ShareService {
 
     pub(super) async fn open(&self, token: &str) -> Result<OpenedLink> {
         let token = self.key.parse(token).ok_or_else(gone)?;
-        let principal = self.accounts.principal(token.user).await?.ok_or_else(gone)?;
-        let actor = Actor::new(principal, DEVICE.to_owned());
-        let stored = self.drive.link(&actor, token.link).await?.ok_or_else(gone)?;
+        let link = token.link;
+        let OpenedLink { actor, stored } = match self.link_in_drive_of(token.user, link).await? {
+            Some(opened) => opened,
+            // The token names the first owner of the link, who may have given its folder away.
+            None => {
+                let holder = self.metadata.read_system(move |view| transfer::link_holder(view, link)).await?;
+                self.link_in_drive_of(holder.ok_or_else(gone)?, link).await?.ok_or_else(gone)?
+            }
+        };
         let is_the_one: bool = stored.link.secret_hash.ct_eq(&token.hash()).into();
         if !is_the_one {
             return Err(gone());
@@ -89,6 +96,13 @@ impl ShareService {
             return Err(Error::Refused(Refusal::LinkExpired).into());
         }
         Ok(OpenedLink { actor, stored })
+    }
+
+    async fn link_in_drive_of(&self, user: UserId, link: LinkId) -> Result<Option<OpenedLink>> {
+        let Some(principal) = self.accounts.principal(user).await? else { return Ok(None) };
+        let actor = Actor::new(principal, DEVICE.to_owned());
+        let stored = self.drive.link(&actor, link).await?;
+        Ok(stored.map(|stored| OpenedLink { actor, stored }))
     }
 
     /// Returns the entry at a path below the shared one. The empty path is the shared entry itself.

@@ -89,9 +89,9 @@ impl ShareService {
         Ok(self.shared(actor, stored))
     }
 
-    /// Returns the actor's link that the token in a URL belongs to. Does not check whether the link is valid.
-    pub fn link_of(&self, actor: &Actor, token: &str) -> Option<LinkId> {
-        self.key.parse(token).filter(|token| token.user == actor.principal.user).map(|token| token.link)
+    /// Returns the link that the token in a URL belongs to. Does not check whose it is, or whether it is valid.
+    pub fn link_of(&self, token: &str) -> Option<LinkId> {
+        self.key.parse(token).map(|token| token.link)
     }
 
     pub async fn revoke(&self, actor: &Actor, link: LinkId) -> Result<()> {
@@ -101,7 +101,9 @@ impl ShareService {
     }
 
     fn shared(&self, actor: &Actor, stored: LinkWithEntry) -> Shared {
-        let mut tokens = self.key.tokens(actor.principal.user, stored.link.link);
+        // A link that came with a folder keeps the token of its first owner.
+        let (owners, link) = ([actor.principal.user, stored.link.created_by.user], stored.link.link);
+        let mut tokens = owners.into_iter().flat_map(|owner| self.key.tokens(owner, link));
         let token = tokens.find(|token| token.hash() == stored.link.secret_hash);
         Shared { token: token.map(|token| token.into_text()), entry: stored.entry, link: stored.link }
     }

@@ -1,0 +1,170 @@
+//! `/transfers/*`: folders that are given to another owner (docs/files/sharing.md).
+
+use axum::Json;
+use axum::extract::State;
+use onggi_cluster::metadata::outcome::Refusal;
+use onggi_cluster::metadata::transfer::{TransferEnd, TransferState};
+use onggi_services::drive::actor::Actor;
+use onggi_services::drive::transfer::{Transfer, bytes_with_history};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::error::{DriveError, Result};
+use crate::request::{Document, EntryReference, OwnDrive, OwnDriveNoAppPassword};
+use crate::router::DriveApi;
+use crate::text_form;
+
+#[derive(Deserialize, ToSchema)]
+pub struct CreateTransfer {
+    #[serde(flatten)]
+    folder: EntryReference,
+    /// The name of the new owner.
+    user: String,
+}
+
+#[derive(Deserialize, ToSchema)]
+pub struct TransferReference {
+    /// The `id` of a transfer.
+    transfer: String,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct TransferJson {
+    id: String,
+    /// The name of the folder.
+    name: String,
+    from: String,
+    to: String,
+    /// Whether the folder goes to the caller.
+    incoming: bool,
+    /// `offered`, `copying`, `switching` or `stopping`; in the end `done`, `declined`, `cancelled` or `failed`.
+    state: &'static str,
+    /// Why it has failed: `quota_exceeded`, `grown` (beyond the offer), `gone` (the folder or a user) or `other`.
+    reason: Option<String>,
+    files: u64,
+    files_done: u64,
+    /// With all revisions.
+    bytes: u64,
+    bytes_done: u64,
+    #[schema(format = DateTime)]
+    created: String,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct Transfers {
+    transfers: Vec<TransferJson>,
+}
+
+/// Give a folder to another user, with its history, links and members
+///
+/// The user gets an offer, unless the caller is an admin. The folder then appears whole in their drive, and goes to the
+/// caller's trash. An app password is not sufficient.
+#[utoipa::path(
+    post, path = "/transfers/create", tag = "transfers", operation_id = "create_transfer", request_body = CreateTransfer,
+    responses((status = 200, description = "The transfer.", body = TransferJson)),
+)]
+pub async fn create(
+    State(api): State<DriveApi>,
+    OwnDriveNoAppPassword(actor): OwnDriveNoAppPassword,
+    Document(asked): Document<CreateTransfer>,
+) -> Result<Json<TransferJson>> {
+    let transfer = api.services().transfers.give(&actor.principal, &actor, asked.folder.at()?, &asked.user).await?;
+    Ok(Json(TransferJson::new(&actor, transfer)))
+}
+
+/// List offers and transfers with their progress, oldest first
+///
+/// Offers, and transfers that have ended, are forgotten after 14 days.
+#[utoipa::path(
+    post, path = "/transfers/list", tag = "transfers", operation_id = "list_transfers",
+    responses((status = 200, description = "The transfers from and to the user.", body = Transfers)),
+)]
+pub async fn list(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive) -> Result<Json<Transfers>> {
+    let transfers = api.services().transfers.list(&actor.principal).await?;
+    Ok(Json(Transfers { transfers: transfers.into_iter().map(|one| TransferJson::new(&actor, one)).collect() }))
+}
+
+/// Accept an offer
+///
+/// An app password is not sufficient.
+#[utoipa::path(
+    post, path = "/transfers/accept", tag = "transfers", operation_id = "accept_transfer",
+    request_body = TransferReference,
+    responses((status = 200, description = "The transfer, which has begun.", body = TransferJson)),
+)]
+pub async fn accept(
+    State(api): State<DriveApi>,
+    OwnDriveNoAppPassword(actor): OwnDriveNoAppPassword,
+    Document(asked): Document<TransferReference>,
+) -> Result<Json<TransferJson>> {
+    let transfer = api.services().transfers.accept(&actor, asked.id()?).await?;
+    Ok(Json(TransferJson::new(&actor, transfer)))
+}
+
+/// Decline an offer
+#[utoipa::path(
+    post, path = "/transfers/decline", tag = "transfers", operation_id = "decline_transfer",
+    request_body = TransferReference,
+    responses((status = 200, description = "The transfer, which has ended.", body = TransferJson)),
+)]
+pub async fn decline(
+    State(api): State<DriveApi>,
+    OwnDrive(actor): OwnDrive,
+    Document(asked): Document<TransferReference>,
+) -> Result<Json<TransferJson>> {
+    let transfer = api.services().transfers.decline(&actor.principal, asked.id()?).await?;
+    Ok(Json(TransferJson::new(&actor, transfer)))
+}
+
+/// Cancel an offer, or a transfer that is still copying
+#[utoipa::path(
+    post, path = "/transfers/cancel", tag = "transfers", operation_id = "cancel_transfer",
+    request_body = TransferReference,
+    responses((status = 200, description = "The transfer. The folder stays as it is.", body = TransferJson)),
+)]
+pub async fn cancel(
+    State(api): State<DriveApi>,
+    OwnDrive(actor): OwnDrive,
+    Document(asked): Document<TransferReference>,
+) -> Result<Json<TransferJson>> {
+    let transfer = api.services().transfers.cancel(&actor.principal, asked.id()?).await?;
+    Ok(Json(TransferJson::new(&actor, transfer)))
+}
+
+impl TransferReference {
+    fn id(&self) -> Result<u64> {
+        u64::from_str_radix(&self.transfer, 16).map_err(|_| DriveError::not_found(Refusal::NoSuchTransfer.to_string()))
+    }
+}
+
+impl TransferJson {
+    fn new(actor: &Actor, Transfer { record, from, to, copied }: Transfer) -> Self {
+        let (state, reason) = match record.state {
+            TransferState::Offered => ("offered", None),
+            TransferState::Copying => ("copying", None),
+            TransferState::Switching => ("switching", None),
+            TransferState::Stopping(_) => ("stopping", None),
+            TransferState::Ended(TransferEnd::Done) => ("done", None),
+            TransferState::Ended(TransferEnd::Declined) => ("declined", None),
+            TransferState::Ended(TransferEnd::Cancelled) => ("cancelled", None),
+            TransferState::Ended(TransferEnd::QuotaExceeded) => ("failed", Some("quota_exceeded")),
+            TransferState::Ended(TransferEnd::Grown) => ("failed", Some("grown")),
+            TransferState::Ended(TransferEnd::Gone) => ("failed", Some("gone")),
+            TransferState::Ended(TransferEnd::Failed) => ("failed", Some("other")),
+        };
+        Self {
+            id: format!("{:016x}", record.id),
+            name: record.name.name,
+            from,
+            to,
+            incoming: record.to == actor.principal.user,
+            state,
+            reason: reason.map(str::to_owned),
+            files: record.totals.files.max(copied.files),
+            files_done: copied.files,
+            bytes: bytes_with_history(record.totals).max(bytes_with_history(copied)),
+            bytes_done: bytes_with_history(copied),
+            created: text_form::time(record.created_ms),
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! Transfer service: gives a folder to another owner, with its history, links and members (docs/files/sharing.md).
+//! Owns: who may give, accept and cancel. Does not own: the order of the steps (`job`).
+//! Invariant: nothing is stored in a drive before its owner has accepted, unless `needs_no_offer` allows it.
+
+mod job;
+mod mirror;
+mod side;
+
+use std::collections::BTreeMap;
+
+use onggi_cluster::id::{EntryId, UserId};
+use onggi_cluster::metadata::account::{self, UserRecord};
+use onggi_cluster::metadata::outcome::Refusal;
+use onggi_cluster::metadata::system_change::SystemChange;
+use onggi_cluster::metadata::transfer::{self, TransferChange, TransferEnd, TransferRecord, TransferState};
+use onggi_cluster::metadata::tree::command::At;
+use onggi_cluster::metadata::tree::{CopyRecord, Totals};
+use onggi_cluster::metadata::view::record;
+use onggi_storage_engine::format::Level;
+
+use crate::accounts::user_name;
+use crate::drive::actor::Actor;
+use crate::drive::shares::ShareError;
+use crate::drive::{DriveService, name};
+use crate::error::{Error, Result};
+use crate::{Principal, fresh};
+
+/// Name of the device in the trash.
+const DEVICE: &str = "transfer";
+/// An offer also covers what is written meanwhile: a tenth more, and at least this much.
+const GROWTH_BYTES: u64 = 100 << 20;
+/// How often a cancel is repeated if the job changes the record at the same moment.
+const CANCELS_MAX: u32 = 5;
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct TransferService {
+    drive: DriveService,
+}
+
+/// A transfer as its parties see it.
+pub struct Transfer {
+    pub record: TransferRecord,
+    /// The names of the owners; empty for a deleted user.
+    pub from: String,
+    pub to: String,
+    /// What has been copied.
+    pub copied: Totals,
+}
+
+/// Returns whether the giver may put a folder into the drive of `to` without asking.
+fn needs_no_offer(giver: &Principal, to: &UserRecord) -> bool {
+    giver.admin || giver.user == to.id
+}
+
+/// Returns what contents take of a quota.
+pub fn bytes_with_history(totals: Totals) -> u64 {
+    totals.bytes + totals.revision_bytes
+}
+
+fn actor_of(user: UserRecord) -> Actor {
+    Actor::new(Principal::new(user, String::new()), DEVICE.to_owned())
+}
+
+fn is_party(user: UserId, job: &TransferRecord) -> bool {
+    [job.giver, job.from, job.to].contains(&user)
+}
+
+impl TransferService {
+    pub(crate) fn new(drive: DriveService) -> Self {
+        Self { drive }
+    }
+
+    /// Offers or gives a folder of the drive of `source` to the user named `to`. The caller has checked that `giver`
+    /// may dispose of that drive.
+    pub async fn give(&self, giver: &Principal, source: &Actor, at: At, to: &str) -> Result<Transfer, ShareError> {
+        if source.member.is_some() {
+            return Err(Error::Refused(Refusal::RoleForbids).into());
+        }
+        let entry = self.drive.entry(source, at).await?;
+        let totals = entry.record.folder().ok_or(Error::Refused(Refusal::NotAFolder))?.totals;
+        if entry.record.id == EntryId::ROOT {
+            return Err(ShareError::Invalid("give a folder, not the whole drive"));
+        }
+        let typed = to.to_owned();
+        let to = self.drive.metadata.read_system(move |view| user_name::find(view, &typed)).await?;
+        let to = to.filter(|to| to.enabled).ok_or(Error::Refused(Refusal::NoSuchUser))?;
+        if to.id == source.principal.user {
+            return Err(ShareError::Invalid("the folder already belongs to this user"));
+        }
+        self.drive.metadata.require_level(Level(3)).await?;
+        let (is_offer, bytes) = (!needs_no_offer(giver, &to), bytes_with_history(totals));
+        if !is_offer {
+            self.drive.check_space(&actor_of(to.clone()), Some(bytes)).await?;
+        }
+        let now_ms = self.drive.metadata.now_ms();
+        let job = TransferRecord {
+            id: fresh::random(),
+            step: 0,
+            giver: giver.user,
+            from: source.principal.user,
+            to: to.id,
+            folder: entry.record.id,
+            name: name::part(entry.path.rsplit('/').next().unwrap_or_default()),
+            totals,
+            bytes_max: is_offer.then_some(bytes + GROWTH_BYTES.max(bytes / 10)),
+            state: if is_offer { TransferState::Offered } else { TransferState::Copying },
+            run: 0,
+            copy: None,
+            created_ms: now_ms,
+            changed_ms: now_ms,
+        };
+        self.commit(TransferChange::Create(job.clone())).await?;
+        audit(giver, "give a folder", &job);
+        Ok(self.shown(job).await?)
+    }
+
+    /// Returns the transfers from, to and by a user, oldest first.
+    pub async fn list(&self, who: &Principal) -> Result<Vec<Transfer>> {
+        let mut jobs = self.drive.metadata.read_system(transfer::transfers).await?;
+        jobs.retain(|job| is_party(who.user, job));
+        let mut shown = Vec::with_capacity(jobs.len());
+        for job in jobs {
+            shown.push(self.shown(job).await?);
+        }
+        Ok(shown)
+    }
+
+    /// An offer that does not fit into the quota stays open.
+    pub async fn accept(&self, who: &Actor, id: u64) -> Result<Transfer> {
+        let offer = self.offer_to(&who.principal, id).await?;
+        self.drive.check_space(who, Some(bytes_with_history(offer.totals))).await?;
+        self.answer(&who.principal, "accept a folder", offer, TransferState::Copying).await
+    }
+
+    pub async fn decline(&self, who: &Principal, id: u64) -> Result<Transfer> {
+        let offer = self.offer_to(who, id).await?;
+        self.answer(who, "decline a folder", offer, TransferState::Ended(TransferEnd::Declined)).await
+    }
+
+    /// Either side may cancel, until the source is sealed.
+    pub async fn cancel(&self, who: &Principal, id: u64) -> Result<Transfer> {
+        let mut attempts = 1;
+        loop {
+            let job = self.job_of(who, id).await?;
+            let state = match job.state {
+                TransferState::Offered => TransferState::Ended(TransferEnd::Cancelled),
+                TransferState::Copying => TransferState::Stopping(TransferEnd::Cancelled),
+                _ => return Err(Error::Refused(Refusal::StaleTransfer)),
+            };
+            match self.answer(who, "cancel a transfer", job, state).await {
+                Err(Error::Refused(Refusal::StaleTransfer)) if attempts < CANCELS_MAX => attempts += 1,
+                answered => return answered,
+            }
+        }
+    }
+
+    async fn job_of(&self, who: &Principal, id: u64) -> Result<TransferRecord> {
+        let job = self.drive.metadata.read_system(move |view| transfer::transfer(view, id)).await?;
+        job.filter(|job| is_party(who.user, job)).ok_or(Error::Refused(Refusal::NoSuchTransfer))
+    }
+
+    async fn offer_to(&self, who: &Principal, id: u64) -> Result<TransferRecord> {
+        let job = self.job_of(who, id).await?;
+        match (job.to == who.user, job.state) {
+            (false, _) => Err(Error::AccessDenied),
+            (true, TransferState::Offered) => Ok(job),
+            (true, _) => Err(Error::Refused(Refusal::StaleTransfer)),
+        }
+    }
+
+    async fn answer(
+        &self,
+        who: &Principal,
+        action: &'static str,
+        job: TransferRecord,
+        state: TransferState,
+    ) -> Result<Transfer> {
+        let job = self.replace(TransferRecord { state, ..job }).await?;
+        audit(who, action, &job);
+        self.shown(job).await
+    }
+
+    /// Stores a changed record, unless the stored one has changed since it was read.
+    async fn replace(&self, mut job: TransferRecord) -> Result<TransferRecord> {
+        job.step += 1;
+        self.commit(TransferChange::Replace(job.clone())).await?;
+        Ok(job)
+    }
+
+    async fn commit(&self, change: TransferChange) -> Result<()> {
+        self.drive.metadata.require_level(Level(3)).await?;
+        self.drive.metadata.commit_system(SystemChange::Transfer(change)).await.map(drop)
+    }
+
+    /// Returns those of the two owners that still exist.
+    async fn owners(&self, job: &TransferRecord) -> Result<BTreeMap<UserId, UserRecord>> {
+        let users = [job.from, job.to];
+        let owners = self.drive.metadata.read_system(move |view| {
+            let mut owners = BTreeMap::new();
+            for user in users {
+                owners.extend(account::query::user(view, user)?.map(|found| (user, found)));
+            }
+            Ok(owners)
+        });
+        owners.await
+    }
+
+    async fn shown(&self, job: TransferRecord) -> Result<Transfer> {
+        let mut owners = self.owners(&job).await?;
+        let (from, to) = (owners.remove(&job.from), owners.remove(&job.to));
+        let copied = match (job.state, job.copy, &to) {
+            (TransferState::Switching | TransferState::Ended(TransferEnd::Done), _, _) => job.totals,
+            (TransferState::Copying, Some(copy), Some(to)) => self.copied(to.clone(), copy).await.unwrap_or_default(),
+            _ => Totals::default(),
+        };
+        let name_of = |user: Option<UserRecord>| user.map(|user| user.name).unwrap_or_default();
+        Ok(Transfer { record: job, from: name_of(from), to: name_of(to), copied })
+    }
+
+    /// Returns `None` also if the target's group does not answer, so that the transfer can still be seen and cancelled.
+    async fn copied(&self, to: UserRecord, copy: EntryId) -> Option<Totals> {
+        let actor = actor_of(to);
+        let found = self.drive.read_existing(&actor, move |view, tree| record::<CopyRecord>(view, &tree.copy(copy)));
+        let found = found.await.ok().flatten().flatten()?;
+        found.folder.folder().map(|folder| folder.totals)
+    }
+}
+
+fn audit(who: &Principal, action: &'static str, job: &TransferRecord) {
+    let (from, to, folder) = (job.from.0, job.to.0, job.folder.0);
+    tracing::info!(target: "onggi::audit", user = %who.name, action, from, to, folder, "transfer");
+}

@@ -1,0 +1,261 @@
+//! Job: the leader of the system group runs the transfers (docs/internals/transfer.md).
+//! Owns: the order of the steps, which transfers run at once, and which errors end one.
+//! Invariant: an attempt claims the copy before it decides anything, so that no earlier attempt can still link it.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use onggi_cluster::id::{EntryId, LinkId, UserId};
+use onggi_cluster::metadata::outcome::Refusal;
+use onggi_cluster::metadata::transfer::{self, TransferChange, TransferEnd, TransferRecord, TransferState};
+use onggi_cluster::metadata::tree;
+use onggi_cluster::metadata::tree::transfer::{TransferRun, TransferStep};
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::drive::actor::Renaming;
+use crate::drive::transfer::mirror::Mirror;
+use crate::drive::transfer::side::Side;
+use crate::drive::transfer::{TransferService, bytes_with_history};
+use crate::error::{Error, ErrorKind, Result};
+
+/// Time between two looks for new transfers, and for changes of a running one.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// Far below the time after which the tree job drops a copy without steps.
+const CLAIM_INTERVAL: Duration = Duration::from_secs(30);
+/// Transfers that copy concurrently, each from another drive.
+const AT_ONCE_MAX: usize = 4;
+/// Failed attempts after which a transfer is given up. The pause between them grows up to `PAUSE_MAX`.
+const FAILURES_MAX: u32 = 100;
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// The source is sealed after a pass that took less than this, or after `PASSES_MAX`.
+const QUICK_PASS: Duration = Duration::from_secs(1);
+const PASSES_MAX: u32 = 10;
+/// How long an offer stays open, and how long a transfer that has ended is listed.
+const KEPT_MS: u64 = 14 * 24 * 60 * 60 * 1000;
+
+/// The task of each running transfer, with the owner of its source.
+type Tasks = HashMap<u64, (UserId, AbortOnDropHandle<()>)>;
+
+/// What has become of the copy that an earlier attempt began.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Earlier {
+    Nothing,
+    Hidden(EntryId),
+    Arrived,
+}
+
+fn run_of(job: &TransferRecord) -> TransferRun {
+    TransferRun { transfer: job.id, number: job.run }
+}
+
+/// Returns how an error ends a transfer, or `None` if another attempt may succeed.
+fn end_of(error: &Error) -> Option<TransferEnd> {
+    match error.kind() {
+        ErrorKind::QuotaExceeded => Some(TransferEnd::QuotaExceeded),
+        ErrorKind::NotFound if matches!(error, Error::Refused(_)) => Some(TransferEnd::Gone),
+        ErrorKind::Invalid | ErrorKind::AlreadyExists | ErrorKind::Corrupt => Some(TransferEnd::Failed),
+        _ => None,
+    }
+}
+
+impl TransferService {
+    pub async fn run(self, stop: CancellationToken) {
+        let mut tasks = Tasks::new();
+        while stop.run_until_cancelled(sleep(LOOK_INTERVAL)).await.is_some() {
+            if !self.drive.metadata.leads_system() {
+                tasks.clear();
+            } else if let Some(Err(error)) = stop.run_until_cancelled(self.look(&mut tasks)).await {
+                tracing::debug!(%error, "cannot look for transfers");
+            }
+        }
+        for (_, task) in tasks.into_values() {
+            task.abort();
+            let _ = task.await;
+        }
+    }
+
+    async fn look(&self, tasks: &mut Tasks) -> Result<()> {
+        tasks.retain(|_, (_, task)| !task.is_finished());
+        let jobs = self.drive.metadata.read_system_as_known_here(transfer::transfers).await?;
+        for job in jobs {
+            if !job.state.is_running() {
+                if job.changed_ms.saturating_add(KEPT_MS) <= self.drive.metadata.now_ms() {
+                    self.commit(TransferChange::Forget { id: job.id, step: job.step }).await?;
+                }
+                continue;
+            }
+            // A transfer that may have sealed its source never waits.
+            let has_turn = job.state != TransferState::Copying
+                || tasks.len() < AT_ONCE_MAX && tasks.values().all(|(from, _)| *from != job.from);
+            if has_turn {
+                let start = || (job.from, AbortOnDropHandle::new(tokio::spawn(self.clone().finish(job.id))));
+                tasks.entry(job.id).or_insert_with(start);
+            }
+        }
+        Ok(())
+    }
+
+    async fn finish(self, id: u64) {
+        let mut failures = 0;
+        loop {
+            match Box::pin(self.attempt(id, failures >= FAILURES_MAX)).await {
+                Ok(true) => {}
+                Ok(false) => return,
+                Err(error) => {
+                    tracing::warn!(%error, transfer = id, "an attempt at a transfer has failed; it is repeated");
+                    failures += 1;
+                    sleep(PAUSE_MAX.min(LOOK_INTERVAL * failures)).await;
+                }
+            }
+        }
+    }
+
+    /// Returns false if the transfer has ended already.
+    async fn attempt(&self, id: u64, is_last: bool) -> Result<bool> {
+        let job = self.drive.metadata.read_system(move |view| transfer::transfer(view, id)).await?;
+        let Some(job) = job.filter(|job| job.state.is_running()) else { return Ok(false) };
+        let mut job = self.replace(TransferRecord { run: job.run + 1, ..job }).await?;
+        let (begun, owners) = (job.clone(), self.owners(&job).await?);
+        let side = |user: UserId| Side::open(&self.drive, owners.get(&user).cloned(), run_of(&begun));
+        let (from, to) = (side(job.from).await?, side(job.to).await?);
+        let interrupted = async {
+            let mut claimed = Instant::now();
+            loop {
+                sleep(LOOK_INTERVAL).await;
+                let now = self.drive.metadata.read_system(move |view| transfer::transfer(view, id)).await;
+                let Ok(Some(now)) = now else { continue };
+                let is_cancelled = matches!(now.state, TransferState::Stopping(_)) && now.state != begun.state;
+                // The next attempt obeys a new quota, and notices a user who was disabled.
+                if is_cancelled || now.run != begun.run || self.owners(&now).await.is_ok_and(|now| now != owners) {
+                    return;
+                }
+                // One file may take longer than a copy is kept without a step.
+                if claimed.elapsed() >= CLAIM_INTERVAL
+                    && let Some(copy) = now.copy
+                    && let Ok(Some(to)) = side(now.to).await
+                {
+                    claimed = Instant::now();
+                    let _ = to.step(TransferStep::Claim { copy }).await;
+                }
+            }
+        };
+        let advanced = tokio::select! {
+            biased;
+            advanced = Box::pin(self.advance(&mut job, from, to)) => advanced,
+            () = Box::pin(interrupted) => Ok(()),
+        };
+        let Err(error) = advanced else { return Ok(true) };
+        let end = end_of(&error).or(is_last.then_some(TransferEnd::Failed));
+        match end.filter(|_| !matches!(job.state, TransferState::Stopping(_))) {
+            Some(end) => {
+                tracing::warn!(%error, transfer = id, "a transfer is given up");
+                self.set_state(&mut job, TransferState::Stopping(end)).await.map(|()| true)
+            }
+            None => Err(error),
+        }
+    }
+
+    async fn set_state(&self, job: &mut TransferRecord, state: TransferState) -> Result<()> {
+        *job = self.replace(TransferRecord { state, ..job.clone() }).await?;
+        Ok(())
+    }
+
+    async fn advance(&self, job: &mut TransferRecord, from: Option<Side>, to: Option<Side>) -> Result<()> {
+        let earlier = match (&to, job.copy) {
+            (Some(to), Some(copy)) => claim(to, copy).await?,
+            _ => Earlier::Nothing,
+        };
+        if earlier == Earlier::Arrived {
+            return self.leave(job, from.as_ref()).await;
+        }
+        if let TransferState::Stopping(end) = job.state {
+            if let Some(from) = &from {
+                from.step(TransferStep::Stay).await?;
+            }
+            if let (Some(to), Some(copy)) = (&to, job.copy) {
+                to.drop_copy(copy).await?;
+            }
+            return self.set_state(job, TransferState::Ended(end)).await;
+        }
+        let (Some(from), Some(to)) = (from.filter(|from| from.is_enabled), to.filter(|to| to.is_enabled)) else {
+            return Err(Error::Refused(Refusal::NoSuchUser));
+        };
+        let copy = match earlier {
+            Earlier::Hidden(copy) => copy,
+            Earlier::Nothing | Earlier::Arrived => self.begin(job, &from, &to).await?,
+        };
+        let mirror = Mirror { from, to, folder: job.folder, copy };
+        match Box::pin(self.arrive(job, &mirror)).await? {
+            true => self.leave(job, Some(&mirror.from)).await,
+            false => self.set_state(job, TransferState::Stopping(TransferEnd::Grown)).await,
+        }
+    }
+
+    async fn begin(&self, job: &mut TransferRecord, from: &Side, to: &Side) -> Result<EntryId> {
+        // If an earlier copy has expired, the source must not stay sealed while everything is copied again.
+        from.step(TransferStep::Stay).await?;
+        let path = vec![job.name.clone()];
+        let rename = to.actor.auto_rename(&path, Renaming::Numbered, true);
+        let copy = to.begin(TransferStep::BeginArrival { to: path, rename }).await?;
+        *job = self.replace(TransferRecord { state: TransferState::Copying, copy: Some(copy), ..job.clone() }).await?;
+        Ok(copy)
+    }
+
+    /// Copies the folder, seals it, and links the copy. Returns false if the folder is larger than the offer covers.
+    async fn arrive(&self, job: &mut TransferRecord, mirror: &Mirror) -> Result<bool> {
+        let bytes_max = job.bytes_max.unwrap_or(u64::MAX);
+        mirror.from.step(TransferStep::Depart { folder: job.folder }).await?;
+        let mut since = None;
+        for _ in 0..PASSES_MAX {
+            let (seq, totals) = mirror.from.contents(job.folder).await?;
+            if bytes_with_history(totals) > bytes_max {
+                return Ok(false);
+            }
+            let begun = Instant::now();
+            mirror.pass(since).await?;
+            since = Some(seq);
+            if begun.elapsed() < QUICK_PASS {
+                break;
+            }
+        }
+        self.set_state(job, TransferState::Switching).await?;
+        mirror.from.step(TransferStep::Seal).await?;
+        let (_, totals) = mirror.from.contents(job.folder).await?;
+        if bytes_with_history(totals) > bytes_max {
+            return Ok(false);
+        }
+        mirror.pass(since).await?;
+        mirror.attach().await?;
+        let links = mirror.links().await?;
+        mirror.to.step(TransferStep::Arrive { copy: mirror.copy, totals, links }).await?;
+        Ok(true)
+    }
+
+    /// Follows the arrival. A link opens the source until the source deletes it, so it is forwarded first.
+    async fn leave(&self, job: &mut TransferRecord, from: Option<&Side>) -> Result<()> {
+        if let Some(from) = from
+            && from.is_sealed().await?
+        {
+            let links: Vec<LinkId> = from.links(job.folder).await?.into_iter().map(|(_, link)| link.link).collect();
+            if !links.is_empty() {
+                self.commit(TransferChange::ForwardLinks { from: job.from, to: job.to, links: links.clone() }).await?;
+            }
+            from.step(TransferStep::Leave { links }).await?;
+        }
+        self.set_state(job, TransferState::Ended(TransferEnd::Done)).await
+    }
+}
+
+async fn claim(to: &Side, copy: EntryId) -> Result<Earlier> {
+    match to.step(TransferStep::Claim { copy }).await {
+        Ok(_) => Ok(Earlier::Hidden(copy)),
+        // A copy gets a place only by being linked.
+        Err(Error::Refused(Refusal::NoSuchCopy)) => {
+            let found = to.read(move |view, tree| tree::query::wherever(view, tree, copy)).await?;
+            Ok(if found.is_some() { Earlier::Arrived } else { Earlier::Nothing })
+        }
+        Err(error) => Err(error),
+    }
+}

@@ -1,0 +1,285 @@
+//! Mirror: makes the hidden copy in the target equal to the folder in the source (docs/internals/transfer.md).
+//! Owns: finding what differs, and storing the bytes again, because trees of different owners share none.
+//! Invariant: after a pass, only what has changed since the pass began can differ.
+
+use futures::{StreamExt, TryStreamExt, stream};
+use onggi_cluster::id::EntryId;
+use onggi_cluster::metadata::key::TreeSpace;
+use onggi_cluster::metadata::limits::MEDIA_TYPE_BYTES;
+use onggi_cluster::metadata::object::Content;
+use onggi_cluster::metadata::object::command::NewContent;
+use onggi_cluster::metadata::outcome::{Outcome, Refusal};
+use onggi_cluster::metadata::owner_change::OwnerChange;
+use onggi_cluster::metadata::tree::transfer::attachment::{self, Attachment};
+use onggi_cluster::metadata::tree::transfer::{ArrivingEntry, TransferStep, names_below};
+use onggi_cluster::metadata::tree::{self, EntryRecord, LinkRecord, PlaceRecord, RevisionRecord};
+use onggi_cluster::metadata::view::MetadataView;
+
+use crate::drive::name;
+use crate::drive::revisions::stored_content;
+use crate::drive::transfer::side::Side;
+use crate::error::{Error, Result};
+
+/// Entries that are copied concurrently, so that small files share a sync of the disk.
+const AT_ONCE: usize = 8;
+const PAGE: usize = 500;
+/// Attachments in one command. Each has up to 8 KiB.
+const ATTACHMENTS: usize = 100;
+/// The history of a file is compared in memory.
+const REVISIONS_MAX: u64 = 50_000;
+/// How often a file is read whose revisions are removed meanwhile.
+const READS_MAX: u32 = 3;
+
+pub(super) struct Mirror {
+    pub from: Side,
+    pub to: Side,
+    pub folder: EntryId,
+    pub copy: EntryId,
+}
+
+/// A folder in the source, and its copy.
+#[derive(Clone, Copy)]
+struct Pair {
+    source: EntryId,
+    copy: EntryId,
+    /// What has not changed after this seq is equal in both.
+    since: Option<u64>,
+}
+
+/// An entry that is in a folder.
+struct Stored {
+    name: String,
+    record: EntryRecord,
+    /// Oldest first, with the head.
+    revisions: Vec<RevisionRecord>,
+}
+
+impl Mirror {
+    /// `since` is the seq at which the last complete pass began. Without it, everything is compared.
+    pub async fn pass(&self, since: Option<u64>) -> Result<()> {
+        let mut open = vec![Pair { source: self.folder, copy: self.copy, since }];
+        while let Some(pair) = open.pop() {
+            self.prune(pair).await?;
+            let mut after: Option<String> = None;
+            loop {
+                let page = self
+                    .from
+                    .read(move |view, tree| tree::query::list_folder(view, tree, pair.source, after.as_deref(), PAGE));
+                let mut page = page.await?;
+                page.entries.retain(|(_, record)| pair.since.is_none_or(|since| last_change(record) > since));
+                let copies = stream::iter(page.entries).map(|(name, record)| self.entry(pair, name, record));
+                let below: Vec<Option<Pair>> = copies.buffer_unordered(AT_ONCE).try_collect().await?;
+                open.extend(below.into_iter().flatten());
+                after = page.next;
+                if after.is_none() {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes from the copy of a folder what the source does not have.
+    async fn prune(&self, pair: Pair) -> Result<()> {
+        let mut after: Option<String> = None;
+        loop {
+            let page =
+                self.to.read(move |view, tree| tree::query::list_folder(view, tree, pair.copy, after.as_deref(), PAGE));
+            let page = page.await?;
+            let entries = page.entries;
+            if entries.is_empty() {
+                return Ok(());
+            }
+            let spare = self.from.read(move |view, tree| {
+                let mut spare = Vec::new();
+                for (name, record) in &entries {
+                    if view.get(&tree.entry(pair.source, name, record.is_folder()))?.is_none() {
+                        spare.push(record.id);
+                    }
+                }
+                Ok(spare)
+            });
+            for entry in spare.await? {
+                self.discard(entry).await?;
+            }
+            after = page.next;
+            if after.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Copies a file, or an empty folder, whose pair it returns.
+    async fn entry(&self, pair: Pair, spelled: String, record: EntryRecord) -> Result<Option<Pair>> {
+        let place = ArrivingEntry { parent: pair.copy, name: name::part(&spelled), created_ms: record.created_ms };
+        if record.is_folder() {
+            // A folder that was moved here may have taken the name of another one.
+            let since = pair.since.filter(|since| record.changed_seq <= *since);
+            return Box::pin(self.subfolder(place, record.id, since)).await.map(Some);
+        }
+        let mut reads = 1;
+        loop {
+            match Box::pin(self.file(&place, record.id)).await {
+                Err(Error::Vanished) if reads < READS_MAX => reads += 1,
+                copied => return copied.map(|()| None),
+            }
+        }
+    }
+
+    async fn subfolder(&self, place: ArrivingEntry, source: EntryId, since: Option<u64>) -> Result<Pair> {
+        if let Some(there) = self.occupant(&place).await? {
+            if there.record.is_folder() && there.name == place.name.name {
+                return Ok(Pair { source, copy: there.record.id, since });
+            }
+            self.discard(there.record.id).await?;
+        }
+        match self.to.step(TransferStep::AddFolder { copy: self.copy, place }).await? {
+            Outcome::EntryChanged(made) => Ok(Pair { source, copy: made.entry.id, since: None }),
+            outcome => Err(Error::unexpected(outcome)),
+        }
+    }
+
+    /// Adds the revisions that the copy lacks. If an earlier revision has changed, the file is copied again.
+    async fn file(&self, place: &ArrivingEntry, entry: EntryId) -> Result<()> {
+        let Some(source) = self.from.read(move |view, tree| stored(view, tree, entry)).await? else { return Ok(()) };
+        if source.record.totals().revisions > REVISIONS_MAX {
+            return Err(Error::Refused(Refusal::TooManyEntries { limit: REVISIONS_MAX }));
+        }
+        let mut copied = 0;
+        if let Some(there) = self.occupant(place).await? {
+            if there.name == place.name.name && continues(&source.revisions, &there.revisions) {
+                copied = there.revisions.len();
+            } else {
+                self.discard(there.record.id).await?;
+            }
+        }
+        for revision in source.revisions.into_iter().skip(copied) {
+            let content = self.store_again(entry, revision.rev).await?;
+            let (copy, place, revision) = (self.copy, place.clone(), portable(&revision));
+            self.to.step(TransferStep::AddRevision { copy, place, content, revision }).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns `Vanished` if the revision was removed.
+    async fn store_again(&self, entry: EntryId, rev: u64) -> Result<NewContent> {
+        let found = self.from.read(move |view, tree| {
+            let Some((record, _)) = tree::query::wherever(view, tree, entry)? else { return Ok(None) };
+            let revision = tree::query::revision(view, tree, &record, rev)?;
+            revision.map(|revision| stored_content(view, tree.0.owner, &revision)).transpose()
+        });
+        let source = found.await?.ok_or(Error::Vanished)?;
+        let (drive, is_encrypted) = (&self.to.drive, source.content.is_encrypted());
+        let mut writer = drive.metadata.blob_writer(&drive.data, self.to.tree.0.owner, is_encrypted, None).await?;
+        let mut pieces = drive.content.read(&source, 0..source.bytes).await?.into_pieces();
+        while let Some(piece) = pieces.next().await {
+            let piece = piece.map_err(|error| Error::Body(error).of_source())?;
+            writer.push(piece).await?;
+        }
+        Ok(writer.finish().await?)
+    }
+
+    async fn occupant(&self, place: &ArrivingEntry) -> Result<Option<Stored>> {
+        let (parent, key) = (place.parent, place.name.key.clone());
+        let found = self.to.read(move |view, tree| match tree::query::occupant(view, tree, parent, &key)? {
+            Some(entry) => stored(view, tree, entry),
+            None => Ok(None),
+        });
+        found.await
+    }
+
+    async fn discard(&self, entry: EntryId) -> Result<()> {
+        let waste = self.to.begin(TransferStep::Discard { copy: self.copy, entry }).await?;
+        self.to.drop_copy(waste).await
+    }
+
+    /// Copies the attachments of all entries. The source must be sealed, and the copy equal to it.
+    pub async fn attach(&self) -> Result<()> {
+        let (folder, mut from) = (self.folder, Vec::<u8>::new());
+        loop {
+            let page = self.from.read(move |view, tree| {
+                let (page, mut inside) = (attachment::attachments(view, tree, &from, ATTACHMENTS)?, Vec::new());
+                for (entry, attached) in page.attachments {
+                    inside.extend(names_below(view, tree, folder, entry)?.map(|names| (names, attached)));
+                }
+                Ok((inside, page.next))
+            });
+            let (inside, next) = page.await?;
+            let mut attachments = self.locate(inside).await?;
+            // An owner is no member of their own folder.
+            let owner = self.to.user();
+            attachments.retain(|(_, attached)| !matches!(attached, Attachment::Member { user, .. } if *user == owner));
+            for (entry, attached) in &attachments {
+                if let Attachment::Member { user, .. } = attached {
+                    let note = OwnerChange::NoteShared { by: owner, folder: *entry };
+                    self.to.drive.metadata.commit(user.owner_key(), note).await?;
+                }
+            }
+            if !attachments.is_empty() {
+                self.to.step(TransferStep::Attach { copy: self.copy, attachments }).await?;
+            }
+            let Some(next) = next else { return Ok(()) };
+            from = next;
+        }
+    }
+
+    /// Returns the links of the sealed source as the target will have them.
+    pub async fn links(&self) -> Result<Vec<LinkRecord>> {
+        let links = self.from.links(self.folder).await?;
+        let links = self.locate(links).await?;
+        Ok(links.into_iter().map(|(entry, link)| LinkRecord { entry, ..link }).collect())
+    }
+
+    /// Replaces the names that lead to each entry with its id in the copy.
+    async fn locate<T>(&self, items: Vec<(Vec<String>, T)>) -> Result<Vec<(EntryId, T)>> {
+        let (paths, items): (Vec<Vec<String>>, Vec<T>) = items.into_iter().unzip();
+        let copy = self.copy;
+        let entries = self.to.read(move |view, tree| {
+            let mut entries = Vec::with_capacity(paths.len());
+            for path in &paths {
+                let mut entry = copy;
+                for spelled in path {
+                    match tree::query::occupant(view, tree, entry, &name::folded(spelled))? {
+                        Some(below) => entry = below,
+                        None => return Ok(None),
+                    }
+                }
+                entries.push(entry);
+            }
+            Ok(Some(entries))
+        });
+        let entries = entries.await?.ok_or(Error::Vanished)?;
+        Ok(entries.into_iter().zip(items).collect())
+    }
+}
+
+fn last_change(record: &EntryRecord) -> u64 {
+    record.folder().map_or(record.changed_seq, |folder| folder.subtree_seq)
+}
+
+fn stored(view: &dyn MetadataView, tree: TreeSpace, entry: EntryId) -> onggi_cluster::Result<Option<Stored>> {
+    let Some((record, PlaceRecord::Live { name, .. })) = tree::query::wherever(view, tree, entry)? else {
+        return Ok(None);
+    };
+    let mut revisions = Vec::new();
+    if let Some(file) = record.file() {
+        revisions = tree::query::revisions(view, tree, entry, None, file.revisions.min(REVISIONS_MAX) as usize)?;
+        revisions.reverse();
+        revisions.push(file.head.clone());
+    }
+    Ok(Some(Stored { name: name.name, record, revisions }))
+}
+
+/// Returns a revision without what belongs to its tree.
+fn portable(revision: &RevisionRecord) -> RevisionRecord {
+    let mut portable = RevisionRecord { rev: 0, content: Content::Empty, ..revision.clone() };
+    // An older release accepted longer ones.
+    portable.headers.content_type.take_if(|text| text.len() > MEDIA_TYPE_BYTES);
+    portable
+}
+
+/// Returns whether a history begins with these revisions. A folder has none, and continues nothing.
+fn continues(history: &[RevisionRecord], beginning: &[RevisionRecord]) -> bool {
+    (1..=history.len()).contains(&beginning.len())
+        && history.iter().zip(beginning).all(|(one, other)| portable(one) == portable(other))
+}

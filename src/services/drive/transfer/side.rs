@@ -1,0 +1,127 @@
+//! Side: the source's or the target's tree, as one attempt at a transfer reads and changes it.
+//! Invariant: it never creates a tree, which would keep a user from being deleted.
+
+use onggi_cluster::id::{EntryId, UserId};
+use onggi_cluster::metadata::account::UserRecord;
+use onggi_cluster::metadata::key::TreeSpace;
+use onggi_cluster::metadata::outcome::{Outcome, Refusal};
+use onggi_cluster::metadata::owner_change::OwnerChange;
+use onggi_cluster::metadata::tree::command::{At, TreeChange};
+use onggi_cluster::metadata::tree::transfer::{TransferRun, TransferStep, names_below};
+use onggi_cluster::metadata::tree::{self, LinkRecord, Totals};
+use onggi_cluster::metadata::view::MetadataView;
+
+use crate::drive::DriveService;
+use crate::drive::actor::Actor;
+use crate::drive::feed::version_of;
+use crate::drive::transfer::actor_of;
+use crate::error::{Error, Result};
+
+/// Links that are read at once, and rows that one command removes.
+const PAGE: u32 = 1_000;
+/// The links of a folder arrive in one command.
+const LINKS_MAX: usize = 5_000;
+
+pub(super) struct Side {
+    pub drive: DriveService,
+    pub actor: Actor,
+    pub is_enabled: bool,
+    pub tree: TreeSpace,
+    run: TransferRun,
+}
+
+impl Side {
+    /// Returns `None` if the user or the drive was deleted.
+    pub async fn open(drive: &DriveService, user: Option<UserRecord>, run: TransferRun) -> Result<Option<Self>> {
+        let Some(user) = user else { return Ok(None) };
+        let (is_enabled, actor) = (user.enabled, actor_of(user));
+        let tree = drive.read_existing(&actor, |_, tree| Ok(tree)).await?;
+        Ok(tree.map(|tree| Self { drive: drive.clone(), actor, is_enabled, tree, run }))
+    }
+
+    pub fn user(&self) -> UserId {
+        self.actor.principal.user
+    }
+
+    pub async fn read<T, Q>(&self, query: Q) -> Result<T>
+    where
+        T: Send + 'static,
+        Q: Fn(&dyn MetadataView, TreeSpace) -> onggi_cluster::Result<T> + Send + Sync + 'static,
+    {
+        let tree = self.tree;
+        self.drive.metadata.read_owner(tree.0.owner, move |view| query(view, tree)).await
+    }
+
+    pub async fn step(&self, step: TransferStep) -> Result<Outcome> {
+        let is_visible = matches!(step, TransferStep::Arrive { .. } | TransferStep::Leave { .. });
+        let outcome = self.change(TreeChange::Transfer { run: self.run, step }).await?;
+        if is_visible {
+            self.drive.notifier.changed(self.tree.0.owner);
+        }
+        Ok(outcome)
+    }
+
+    /// For a step that begins a hidden copy. Returns that copy.
+    pub async fn begin(&self, step: TransferStep) -> Result<EntryId> {
+        match self.step(step).await? {
+            Outcome::CopyBegun { copy } => Ok(copy),
+            outcome => Err(Error::unexpected(outcome)),
+        }
+    }
+
+    async fn change(&self, change: TreeChange) -> Result<Outcome> {
+        let (bucket, author, quota_bytes) = (self.tree.0.bucket, self.actor.author(), self.actor.principal.quota_bytes);
+        self.drive.metadata.commit(self.tree.0.owner, OwnerChange::Tree { bucket, author, quota_bytes, change }).await
+    }
+
+    pub async fn drop_copy(&self, copy: EntryId) -> Result<()> {
+        loop {
+            match self.change(TreeChange::DropCopy { copy, limit: PAGE }).await {
+                Ok(Outcome::Purged { more: true }) => {}
+                Ok(_) | Err(Error::Refused(Refusal::NoSuchCopy)) => return Ok(()),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Returns the seq of the tree, and the contents of a folder at that moment.
+    pub async fn contents(&self, folder: EntryId) -> Result<(u64, Totals)> {
+        let found = self.read(move |view, tree| {
+            let found = tree::query::find(view, tree, &At::Entry(folder))?;
+            Ok((version_of(view, tree)?, found.and_then(|found| found.record.folder().map(|folder| folder.totals))))
+        });
+        let (seq, totals) = found.await?;
+        Ok((seq, totals.ok_or(Error::Refused(Refusal::NoSuchEntry))?))
+    }
+
+    /// Returns whether this transfer has sealed a folder here.
+    pub async fn is_sealed(&self) -> Result<bool> {
+        let record = self.read(|view, tree| tree::query::tree(view, tree.0.owner, tree.0.bucket)).await?;
+        let departure = record.and_then(|record| record.departure);
+        Ok(departure.is_some_and(|departure| departure.is_sealed && departure.run.transfer == self.run.transfer))
+    }
+
+    /// Returns the links to a folder and to what is in it, each with the names that lead to its entry.
+    pub async fn links(&self, folder: EntryId) -> Result<Vec<(Vec<String>, LinkRecord)>> {
+        let (mut links, mut after) = (Vec::new(), None);
+        loop {
+            let page = self.read(move |view, tree| {
+                let (mut inside, mut last) = (Vec::new(), None);
+                for link in tree::query::links(view, tree, after, PAGE as usize)? {
+                    last = Some(link.link);
+                    inside.extend(names_below(view, tree, folder, link.entry)?.map(|names| (names, link)));
+                }
+                Ok((inside, last))
+            });
+            let (inside, last) = page.await?;
+            links.extend(inside);
+            if links.len() > LINKS_MAX {
+                return Err(Error::Refused(Refusal::TooManyEntries { limit: LINKS_MAX as u64 }));
+            }
+            if last.is_none() {
+                return Ok(links);
+            }
+            after = last;
+        }
+    }
+}
