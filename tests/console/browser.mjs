@@ -23,6 +23,7 @@ const all = ['files', 'finding', 'previews', 'office', 'looks', 'many', 'rewind'
 const all = ['files', 'finding', 'previews', 'office', 'looks', 'many', 'rewind', 'uploads', 'people', 'sharing', 'buckets', 'operators', 'directory', 'access', 'cluster']
 const all = ['files', 'finding', 'previews', 'office', 'looks', 'many', 'rewind', 'uploads', 'people', 'sharing', 'buckets', 'operators', 'mail', 'access', 'cluster']
 const all = ['files', 'finding', 'previews', 'office', 'looks', 'many', 'rewind', 'uploads', 'people', 'sharing', 'comments', 'buckets', 'operators', 'access', 'cluster']
+const all = ['files', 'finding', 'previews', 'office', 'looks', 'many', 'rewind', 'giving', 'uploads', 'people', 'sharing', 'buckets', 'operators', 'access', 'cluster']
 const named = process.argv.slice(2)
 const suites = (named.length > 0 ? named : all).map((name) => join(here, `${name}.test.mjs`))
 const environment = { ...process.env, ONGGI_BROWSER: browser, ONGGI_BROWSER_MODULES: room }

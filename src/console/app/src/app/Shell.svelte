@@ -17,7 +17,7 @@
   import IconButton from '../ui/IconButton.svelte'
   import Jar from '../ui/Jar.svelte'
   import Notice from '../ui/Notice.svelte'
-  import { t, type Word } from '../words/words'
+  import { managing, t, type Word } from '../words/words'
   import Account from './Account.svelte'
   import { isPlain, isServed, secureAddress } from './plain'
   import { bucketSearchAddress, router, searchAddress } from './route.svelte'
@@ -152,6 +152,7 @@
   </nav>
   <main id="content" tabindex="-1">
     <Held devices={info?.held ?? []} answered={look} />
+    {#if !isPlain}{#await managing(import('../panels/Jobs.svelte')).catch(() => undefined) then loaded}{#if loaded}<loaded.default {user} />{/if}{/await}{/if}
     {#if isPlain}<Notice tone="warn">{t('plain_http')} <a href={secureAddress()}>{t('plain_http_leave')}</a></Notice>{/if}
     {#if isServed(router.route.page)}{@render children()}{/if}
   </main>

@@ -3,7 +3,7 @@ import type { Entry, FileEntry } from '../api/types'
 
 export type Open =
   | { is: 'new folder' | 'rewind' | 'activity'; folder: string }
-  | { is: 'rename' | 'share'; entry: Entry }
+  | { is: 'rename' | 'share' | 'give'; entry: Entry }
   | { is: 'versions'; entry: FileEntry; among: Entry[] }
   | { is: 'edit' | 'comments'; entry: FileEntry }
   | { is: 'move' | 'copy'; entries: Entry[] }

@@ -1,5 +1,6 @@
 // Actions on entries. Each shows its result or its error and, if possible, offers to undo it.
 import { dialogs } from '../app/dialogs.svelte'
+import { jobs } from '../app/jobs.svelte'
 import { lookAgain } from '../app/live'
 import { driveAddress, router } from '../app/route.svelte'
 import { toasts } from '../app/toasts.svelte'
@@ -55,7 +56,12 @@ export function move(entries: Entry[], to: string) {
 
 export const copy = (entries: Entry[], to: string) =>
   attempt(async () => {
-    for (const entry of entries) await files.copy(entry.path, child(to, entry.name), true)
+    jobs.copying++
+    try {
+      for (const entry of entries) await files.copy(entry.path, child(to, entry.name), true)
+    } finally {
+      jobs.copying--
+    }
     toasts.say(t('copied_entries', { count: entries.length }))
   })
 
@@ -126,6 +132,7 @@ export function menuOf(entries: Entry[], among: Entry[]): Item[] {
     isOpen && file && { word: 'versions', icon: 'history', run: () => (dialogs.open = { is: 'versions', entry: file, among }) },
     isOpen && one?.type === 'folder' && { word: 'activity', icon: 'pulse', run: () => (dialogs.open = { is: 'activity', folder: one.path }), isExtra: true },
     one?.type === 'folder' && !isShared(one.path) && { word: 'rewind', icon: 'history', run: () => (dialogs.open = { is: 'rewind', folder: one.path }) },
+    one?.type === 'folder' && !isShared(one.path) && { word: 'give', icon: 'people', run: () => (dialogs.open = { is: 'give', entry: one }), isExtra: true },
     isOpen && { word: 'delete', icon: 'trash', run: () => void remove(entries), danger: true },
   ]
   return all.filter((item) => !!item)

@@ -45,6 +45,9 @@
   {#await managing(import('./Comments.svelte')).catch(unloaded) then loaded}
     {#if loaded}<Dialog title={t('comments_of', { name })} {close} side><loaded.default of={id} /></Dialog>{/if}
   {/await}
+{:else if open?.is === 'give'}
+  {@const { entry } = open}
+  {#await managing(import('./Give.svelte')).catch(unloaded) then loaded}{#if loaded}<loaded.default {entry} {close} />{/if}{/await}
 {:else if open?.is === 'rewind'}
   {@const { folder } = open}
   {#await import('./Rewind.svelte').catch(unloaded) then loaded}{#if loaded}<loaded.default {folder} {close} />{/if}{/await}

@@ -152,6 +152,7 @@ export const en = {
   preview: 'Preview',
   edit: 'Edit',
   rewind: 'Rewind to …',
+  give: 'Give to …',
 
   rename_title: 'Rename “{name}”',
   rename_name: 'New name',

@@ -155,6 +155,7 @@ export const ko: Table = {
   preview: '미리보기',
   edit: '편집',
   rewind: '되돌리기…',
+  give: '소유권 넘기기…',
 
   rename_title: '“{name}” 이름 바꾸기',
   rename_name: '새 이름',
