@@ -1,0 +1,145 @@
+//! Office files: the text of Office Open XML (docx, xlsx, pptx), OpenDocument and HWPX, which are ZIP files of XML.
+//! Invariant: neither the sizes that a file states nor its entities are believed. Run it in a sandbox all the same.
+
+use std::borrow::Cow;
+
+use miniz_oxide::inflate::decompress_to_vec_with_limit;
+use quick_xml::Reader;
+use quick_xml::escape::resolve_predefined_entity;
+use quick_xml::events::{BytesStart, Event};
+use rawzip::{CompressionMethod, ZipArchive};
+
+use crate::TEXT_BYTES_MAX;
+
+/// Unpacked bytes of one member, and of all.
+const MEMBER_BYTES_MAX: usize = 32 << 20;
+const UNPACKED_BYTES_MAX: usize = 128 << 20;
+const OPEN_DOCUMENT: &str = "content.xml";
+/// How the names of the members with text begin.
+const MEMBERS: [&str; 12] = [
+    OPEN_DOCUMENT,
+    "word/document",
+    "word/header",
+    "word/footer",
+    "word/footnotes",
+    "word/endnotes",
+    "word/comments",
+    "xl/sharedStrings",
+    "xl/worksheets/sheet",
+    "ppt/slides/slide",
+    "ppt/notesSlides/notesSlide",
+    "Contents/section",
+];
+
+/// Returns as much as can be read of a file that is damaged or too large.
+pub fn text(zip: &[u8]) -> String {
+    let (mut text, mut bytes_left) = (String::new(), UNPACKED_BYTES_MAX);
+    let Ok(archive) = ZipArchive::from_slice(zip) else { return text };
+    let mut members = archive.entries();
+    while let Ok(Some(member)) = members.next_entry() {
+        let path = member.file_path();
+        let name = String::from_utf8_lossy(path.as_ref());
+        if !name.ends_with(".xml") || !MEMBERS.iter().any(|beginning| name.starts_with(beginning)) {
+            continue;
+        }
+        let Ok(packed) = archive.get_entry(member.wayfinder()) else { continue };
+        let (packed, limit) = (packed.data(), bytes_left.min(MEMBER_BYTES_MAX));
+        let xml = if member.compression_method() == CompressionMethod::STORE {
+            Cow::Borrowed(&packed[..packed.len().min(limit)])
+        } else {
+            Cow::Owned(decompress_to_vec_with_limit(packed, limit).unwrap_or_else(|error| error.output))
+        };
+        bytes_left = bytes_left.saturating_sub(xml.len());
+        append(&String::from_utf8_lossy(&xml), name == OPEN_DOCUMENT, &mut text);
+        if bytes_left == 0 || text.len() >= TEXT_BYTES_MAX {
+            break;
+        }
+    }
+    text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
+    text
+}
+
+/// Programs cut a word into several elements wherever its style or history changes, so only some elements end a word.
+fn append(xml: &str, is_open_document: bool, text: &mut String) {
+    let has_text = |name: &str| if is_open_document { matches!(name, "p" | "h") } else { matches!(name, "t" | "v") };
+    let mut reader = Reader::from_str(xml);
+    // The open elements that have text, and those from a skipped one on.
+    let (mut with_text, mut skipped, mut is_shared_string) = (0_usize, 0_usize, false);
+    while text.len() < TEXT_BYTES_MAX {
+        match reader.read_event() {
+            Ok(Event::Eof) | Err(_) => return,
+            Ok(Event::Start(_)) if skipped > 0 => skipped += 1,
+            Ok(Event::End(_)) if skipped > 0 => skipped -= 1,
+            Ok(_) if skipped > 0 => {}
+            Ok(Event::Start(start)) => {
+                let name = start.local_name();
+                let name: &str = name.as_ref();
+                match name {
+                    "c" => is_shared_string = names_shared_string(&start),
+                    "v" if is_shared_string => skipped = 1,
+                    // Pronunciations, deleted text, pictures, and who wrote a comment when.
+                    "rPh" | "tracked-changes" | "binary-data" | "creator" | "date" => skipped = 1,
+                    _ => with_text += usize::from(has_text(name)),
+                }
+                separate(name, text);
+            }
+            Ok(Event::End(end)) => {
+                with_text = with_text.saturating_sub(usize::from(has_text(end.local_name().as_ref())));
+                separate(end.local_name().as_ref(), text);
+            }
+            Ok(Event::Empty(empty)) => separate(empty.local_name().as_ref(), text),
+            Ok(Event::Text(piece)) if with_text > 0 => text.push_str(&piece.xml10_content()),
+            Ok(Event::CData(piece)) if with_text > 0 => text.push_str(&piece.xml10_content()),
+            Ok(Event::GeneralRef(name)) if with_text > 0 => match name.resolve_char_ref() {
+                Ok(Some(character)) => text.push(character),
+                _ => text.push_str(resolve_predefined_entity(&name.xml10_content()).unwrap_or(" ")),
+            },
+            Ok(_) => {}
+        }
+    }
+}
+
+/// The value of such a cell is only the number of its text.
+fn names_shared_string(cell: &BytesStart<'_>) -> bool {
+    cell.try_get_attribute("t").ok().flatten().is_some_and(|kind| kind.value == "s")
+}
+
+fn separate(element: &str, text: &mut String) {
+    let separator = match element {
+        "p" | "h" | "si" | "row" => '\n',
+        "c" | "s" | "tab" | "br" | "cr" | "line-break" | "note-citation" | "lineBreak" | "fwSpace" | "nbSpace" => ' ',
+        "noBreakHyphen" => '-',
+        _ => return,
+    };
+    if !text.is_empty() && !text.ends_with(['\n', separator]) {
+        text.push(separator);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(xml: &str, is_open_document: bool) -> String {
+        let mut text = String::new();
+        append(xml, is_open_document, &mut text);
+        text
+    }
+
+    #[test]
+    fn words_are_joined_and_separated_as_they_are_shown() {
+        let word = "<w:p><w:t>bud</w:t><w:t>get</w:t><w:tab/><w:delText>no</w:delText><w:t>R&amp;&#68;</w:t></w:p>";
+        assert_eq!(read(word, false), "budget R&D\n");
+        let sheet = r#"<row><c t="s"><v>7</v></c><c><f>A1</f><v>4711</v></c><c><is><t>kiln</t></is></c></row>"#;
+        assert_eq!(read(sheet, false), "4711 kiln \n");
+        let open = "<text:tracked-changes><text:p>no</text:p></text:tracked-changes>\
+                    <text:h>a<text:span>b</text:span><text:s/>c</text:h><text:p>d</text:p>";
+        assert_eq!(read(open, true), "ab c\nd\n");
+        assert_eq!(read("<hp:p><hp:t>회의<hp:lineBreak/>기록</hp:t></hp:p><hp:p><hp:t", false), "회의 기록\n");
+    }
+
+    #[test]
+    fn entities_are_not_expanded() {
+        assert_eq!(read(r#"<!DOCTYPE t [<!ENTITY e "long">]><t>a&e;b</t>"#, false), "a b");
+    }
+}
