@@ -8,6 +8,7 @@ mod cli;
 
 use std::process::ExitCode;
 
+use onggi_services::drive::contents::extractor;
 use onggi_services::drive::thumbnails::maker;
 
 use crate::cli::Cli;
@@ -19,7 +20,7 @@ fn main() -> ExitCode {
         );
         return ExitCode::FAILURE;
     }
-    maker::run_if_asked().unwrap_or_else(Cli::main)
+    maker::run_if_asked().or_else(extractor::run_if_asked).unwrap_or_else(Cli::main)
 }
 
 /// Whether the processor has what `.cargo/config.toml` asks the compiler to use. `is_x86_feature_detected!` would

@@ -20,6 +20,7 @@ mod wire;
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use onggi_storage_engine::env::{Random, spawn};
 use onggi_storage_engine::format::Level;
 use tokio::sync::Semaphore;
@@ -34,6 +35,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::hosts::ThisHost;
 use crate::id::{GroupId, OwnerKey, RequestId};
 use crate::metadata::command::{Change, Command};
+use crate::metadata::key::GroupSpace;
 use crate::metadata::outcome::Outcome;
 use crate::metadata::view::MetadataView;
 
@@ -194,6 +196,20 @@ impl MetadataClient {
     /// Waits until this node has applied more of the system group's log than `index`, and returns the new position.
     pub async fn system_beyond(&self, index: Option<u64>) -> u64 {
         self.inner.reader.system_beyond(index).await
+    }
+
+    /// Returns the group of the owner, as far as this node knows it.
+    pub fn group_of(&self, owner: OwnerKey) -> GroupId {
+        self.inner.reader.group_of(owner)
+    }
+
+    /// Returns a value that changes with every change in the route's group. The system group is read on this node.
+    pub async fn log_position(&self, route: Route) -> Result<Option<Bytes>> {
+        let applied = |group| move |view: &dyn MetadataView| view.get(&GroupSpace(group).applied());
+        match route {
+            Route::System => self.read_own_copy(applied(GroupId::SYSTEM)).await,
+            Route::Owner(owner) => self.read(route, applied(self.group_of(owner))).await,
+        }
     }
 
     /// Whether this node leads the system group, as far as it knows.

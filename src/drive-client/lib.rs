@@ -23,6 +23,7 @@ mod mail;
 mod parallel_upload;
 mod report;
 mod rewind;
+mod search;
 mod session;
 mod sharing;
 mod sync;
@@ -70,6 +71,8 @@ enum SignedIn {
         #[arg(short, long)]
         recursive: bool,
     },
+    /// Find files by the words in them, also among those that others share with you
+    Search(search::SearchArguments),
     /// Upload files and folders
     Put(upload::PutArguments),
     /// Download a file or folder
@@ -168,6 +171,7 @@ async fn execute(arguments: DriveArguments) -> Result<()> {
         SignedIn::Account => account::show(&client, json).await,
         SignedIn::Mail(arguments) => mail::run(&client, arguments, json).await,
         SignedIn::Ls { path, recursive } => entries::list(&client, &path, recursive, json).await,
+        SignedIn::Search(arguments) => search::search(&client, arguments, json).await,
         SignedIn::Put(put) => upload::put(&client, &home, put, json).await,
         SignedIn::Get(get) => download::get(&client, get, json).await,
         SignedIn::Mkdir { path } => entries::create_folder(&client, &path, json).await,

@@ -1,5 +1,7 @@
 //! Commands for sharing: links, the members of a folder, and the folders that others share with the user.
 
+use std::collections::HashMap;
+
 use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
 use onggi_services::accounts::user_name;
@@ -143,6 +145,12 @@ async fn shared_with_me(client: &DriveClient) -> Result<Vec<SharedFolder>> {
     let SharedFolders { folders, files } = client.call("/shared/list", &json!({})).await?;
     let of_kind = |all: Vec<SharedFolder>, kind| all.into_iter().map(move |shared| SharedFolder { kind, ..shared });
     Ok(of_kind(folders, "folder").chain(of_kind(files, "file")).collect())
+}
+
+/// Returns `OWNER/NAME` for the root ID of each shared folder and file.
+pub async fn names_of_roots(client: &DriveClient) -> Result<HashMap<String, String>> {
+    let shared = shared_with_me(client).await?;
+    Ok(shared.into_iter().map(|shared| (shared.root, format!("{}/{}", shared.owner, shared.name))).collect())
 }
 
 /// Returns whether the client is in a shared folder that the user may only read.

@@ -10,6 +10,7 @@ use onggi_cluster::metadata::master_keys::MasterKeys;
 use onggi_services::accounts::AccountService;
 use onggi_services::drive::DriveService;
 use onggi_services::drive::actor::Actor;
+use onggi_services::drive::contents::ContentSearch;
 use onggi_services::drive::shares::ShareService;
 use onggi_services::drive::thumbnails::Thumbnails;
 use onggi_services::presign::Presigner;
@@ -48,6 +49,7 @@ pub struct DriveApi {
 #[derive(Clone, Default)]
 pub struct DriveOptions {
     pub thumbnails: Option<Thumbnails>,
+    pub contents: Option<ContentSearch>,
     pub suggests_users: bool,
     pub trash_retention: Duration,
     pub editor: Option<Editor>,
@@ -77,6 +79,10 @@ impl DriveApi {
 
     pub(crate) fn thumbnails(&self) -> Option<&Thumbnails> {
         self.options.thumbnails.as_ref()
+    }
+
+    pub(crate) fn contents(&self) -> Option<&ContentSearch> {
+        self.options.contents.as_ref()
     }
 
     pub(crate) fn suggests_users(&self) -> bool {
@@ -200,6 +206,7 @@ pub fn operations() -> Vec<UtoipaMethodRouter<DriveApi>> {
         routes!(listing::wait),
         routes!(listing::events),
         routes!(search::search),
+        routes!(search::contents::search_contents),
         routes!(activity::activity),
         routes!(activity::star),
         routes!(activity::list_starred),

@@ -32,6 +32,7 @@ use onggi_s3::webhooks::Webhooks;
 use onggi_services::Services;
 use onggi_services::access::policy::translate;
 use onggi_services::drive::actor::NAME_RULES;
+use onggi_services::drive::contents::ContentSearch;
 use onggi_storage_engine::StorageEngine;
 use onggi_storage_engine::env::Environment;
 use onggi_storage_engine::error::names_shortage;
@@ -63,6 +64,7 @@ pub struct LocalNode {
     pub admin: AdminApi,
     pub region_sender: RegionSender,
     pub notification_sender: NotificationSender,
+    search: Option<ContentSearch>,
     /// In the order in which they stop: registration first, peers last.
     parts: Mutex<Vec<Part>>,
     /// Whether the node knows the placement of all groups, and has opened those that belong here.
@@ -158,6 +160,8 @@ impl StartingNode {
             own.spawn("checks of persons", |stop| node.services.single_sign_on.clone().run(stop));
             if let Some(ldap) = node.services.ldap.clone() {
                 own.spawn("checks of the directory", |stop| ldap.run(stop));
+            if let Some(search) = node.search.clone() {
+                own.spawn("search indexes", |stop| search.run(node.services.clone(), stop));
             }
             own.spawn("mirror", |stop| mirror.run(stop));
             own.spawn("transfers of folders", |stop| node.services.transfers.clone().run(stop));
@@ -276,6 +280,7 @@ impl LocalNode {
             admin,
             region_sender,
             notification_sender,
+            search: parts.drive.contents.clone(),
             parts: Mutex::new(vec![Part::new(), peers]),
             has_place: AtomicBool::new(false),
             failure: OnceLock::new(),

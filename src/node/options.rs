@@ -1,6 +1,7 @@
 //! Converts the configuration to the options of each component.
 
 use std::net::SocketAddr;
+use std::num::NonZeroUsize;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,12 +28,17 @@ use onggi_services::ServiceOptions;
 use onggi_services::accounts::ldap::LdapOptions;
 use onggi_services::accounts::single_sign_on::SingleSignOnOptions;
 use onggi_services::buckets::live_events::LiveEvents;
+use onggi_services::drive::contents::{ContentSearch, SearchOptions};
 use onggi_services::drive::thumbnails::Thumbnails;
 use onggi_services::drive::thumbnails::on_disk::{DiskBudget, OnDisk};
 use onggi_services::mail::MailOptions;
 use onggi_services::presign::Presigner;
 use onggi_storage_engine::EngineOptions;
 use onggi_storage_engine::rocks::BlockCache;
+
+/// With two, one slow file holds up no other drive.
+const SEARCH_JOBS: NonZeroUsize = NonZeroUsize::MIN.saturating_add(1);
+const SEARCH_CACHE_BYTES_MAX: u64 = 128 << 20;
 
 /// The disks of a process share the result, so that its limits hold for the machine.
 pub fn drive(config: &Config, plan: &MemoryPlan) -> DriveOptions {
@@ -41,13 +47,17 @@ pub fn drive(config: &Config, plan: &MemoryPlan) -> DriveOptions {
         let (jobs, job_bytes) = plan.thumbnail_jobs(jobs);
         Thumbnails::new(jobs, plan.thumbnail_cache_bytes).within(job_bytes)
     });
-    // Thumbnails must not take the last space from uploads.
+    // Thumbnails and search indexes must not take the last space from uploads.
     let free_bytes_min = config.storage.reserve_bytes.0.saturating_mul(2);
     let budget = DiskBudget { bytes_max: drive.thumbnail_disk_bytes.0, free_bytes_min };
     let on_disk = OnDisk::new(config.node.data_dir.join("thumbnails"), budget);
     let thumbnails = thumbnails.map(|thumbnails| thumbnails.and_on_disk(on_disk));
+    let (jobs, job_bytes) = plan.thumbnail_jobs(SEARCH_JOBS);
+    let (data_dir, cache_bytes) = (config.node.data_dir.clone(), SEARCH_CACHE_BYTES_MAX.min(plan.limit_bytes / 32));
+    let search = SearchOptions { data_dir, free_bytes_min, cache_bytes, jobs, job_bytes };
     DriveOptions {
         thumbnails,
+        contents: drive.search_contents.then(|| ContentSearch::new(search)),
         suggests_users: drive.suggest_users,
         trash_retention: drive.trash_retention,
         editor: Editor::new(&config.office),

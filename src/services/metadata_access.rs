@@ -5,11 +5,12 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use onggi_cluster::client::bucket_steps::NewBucket;
 use onggi_cluster::client::user_keys::ListBuckets;
 use onggi_cluster::client::user_removal::Removal;
-use onggi_cluster::id::{OwnerKey, UserId};
+use onggi_cluster::id::{GroupId, OwnerKey, UserId};
 use onggi_cluster::metadata::acl::Acl;
 use onggi_cluster::metadata::bucket::{self, BucketNameRecord, BucketRecord};
 use onggi_cluster::metadata::command::Change;
@@ -330,6 +331,15 @@ impl MetadataAccess {
     {
         let _step = access::step("read metadata");
         Ok(self.client.read(Route::Owner(owner), query).await?)
+    }
+
+    pub fn group_of(&self, owner: OwnerKey) -> GroupId {
+        self.client.group_of(owner)
+    }
+
+    /// Returns a value that changes with every change in the route's group.
+    pub async fn log_position(&self, route: Route) -> Result<Option<Bytes>> {
+        Ok(self.client.log_position(route).await?)
     }
 
     /// Returns a consistent snapshot of the owner's records, which can be read page by page.

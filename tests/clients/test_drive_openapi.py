@@ -6,6 +6,7 @@ import json
 import os
 import re
 import subprocess
+import time
 from contextlib import ExitStack
 from pathlib import Path
 from urllib.parse import parse_qsl, urlsplit
@@ -287,6 +288,10 @@ def test_listing(api):
     assert api.ask("post", "/files/list/continue", json={"cursor": "x"}).status_code == 410
     store(api, "/listing/quarterly report.txt")
     assert api.ask("post", "/files/search", json={"query": "report", "path": "/listing"}).json()["entries"]
+    deadline, asked = time.monotonic() + 120, {"query": "text", "path": "/listing"}
+    while not api.ask("post", "/files/search_contents", json=asked).json()["hits"]:
+        assert time.monotonic() < deadline, "the file is not indexed"
+        time.sleep(0.1)
     events = api.ask("post", "/files/activity", json={"path": "/listing"}).json()["events"]
     assert [event["action"] for event in events] == ["added", "deleted"]
     api.covers("listing")

@@ -92,6 +92,10 @@ impl Reader {
         Self { routing }
     }
 
+    pub fn group_of(&self, owner: OwnerKey) -> GroupId {
+        self.routing.placement.group_of(owner)
+    }
+
     #[inline(never)]
     pub fn read(&self, route: Route, query: Query) -> BoxFuture<'_, Result<Answer>> {
         Box::pin(async move {

@@ -1,5 +1,7 @@
 //! `/files/search`: finds entries by words in their names, by their kind and by their date.
 
+pub mod contents;
+
 use axum::Json;
 use axum::extract::State;
 use onggi_cluster::metadata::tree::EntryRecord;
@@ -75,20 +77,24 @@ pub async fn search(
     if asked.query.trim().is_empty() && asked.kinds.is_empty() && from.or(before).is_none() {
         return Err(DriveError::invalid("`query` must have one or more words"));
     }
-    let (mut kinds, times) = (asked.kinds, from.unwrap_or(0)..before.unwrap_or(u64::MAX));
-    kinds.sort_by_key(|kind| *kind as u8);
-    kinds.dedup();
-    let fits = |name: &str, record: &EntryRecord| {
-        let head = record.file().map(|file| &file.head);
-        let modified_ms = head.map_or(record.created_ms, |head| head.client_modified_ms.unwrap_or(head.modified_ms));
-        times.contains(&modified_ms) && (kinds.is_empty() || kind(name, record).is_some_and(|it| kinds.contains(&it)))
-    };
+    let fits = condition(asked.kinds, from, before);
     let limit = asked.limit.unwrap_or(PAGE_ENTRIES).clamp(1, PAGE_ENTRIES_MAX);
     // The cursor is a path below the folder, so a forged one finds nothing else.
     let search = NameSearch { words: asked.query, extensions: Vec::new(), after: asked.cursor, limit };
     let found = api.drive().search_where(&actor, request::at(&asked.path)?, search, fits).await?;
     let entries = found.entries.iter().map(|entry| EntryJson::new(&actor, entry)).collect();
     Ok(Json(Found { entries, has_more: found.next.is_some(), cursor: found.next }))
+}
+
+fn condition(mut kinds: Vec<Kind>, from: Option<u64>, before: Option<u64>) -> impl Fn(&str, &EntryRecord) -> bool {
+    let times = from.unwrap_or(0)..before.unwrap_or(u64::MAX);
+    kinds.sort_by_key(|kind| *kind as u8);
+    kinds.dedup();
+    move |name: &str, record: &EntryRecord| {
+        let head = record.file().map(|file| &file.head);
+        let modified_ms = head.map_or(record.created_ms, |head| head.client_modified_ms.unwrap_or(head.modified_ms));
+        times.contains(&modified_ms) && (kinds.is_empty() || kind(name, record).is_some_and(|it| kinds.contains(&it)))
+    }
 }
 
 fn time(text: Option<String>) -> Result<Option<u64>> {

@@ -153,7 +153,7 @@ pub struct StoredFile {
     pub entry: Entry,
     pub revision: RevisionRecord,
     pub(super) tree: TreeSpace,
-    content: StoredContent,
+    pub(super) content: StoredContent,
 }
 
 impl DriveService {

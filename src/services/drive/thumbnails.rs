@@ -8,14 +8,14 @@ pub mod maker;
 pub mod on_disk;
 
 use std::collections::HashMap;
+use std::ffi::OsString;
 use std::fs::File;
 use std::io;
 use std::num::NonZeroUsize;
 use std::ops::Range;
-use std::os::unix::fs::{FileExt, PermissionsExt};
-use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::os::unix::fs::FileExt;
+use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
-use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -26,15 +26,15 @@ use onggi_cluster::id::{EntryId, UserId};
 use parking_lot::Mutex;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
-use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::Signal;
 use tokio::sync::Semaphore;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::Error;
 use crate::drive::DriveService;
 use crate::drive::revisions::StoredFile;
+use crate::drive::sandbox::{self, file_in_memory, installed};
 use crate::drive::thumbnails::maker::Source;
 use crate::drive::thumbnails::on_disk::OnDisk;
 
@@ -52,7 +52,6 @@ const WAITING_OF_OWNER_MAX: usize = 32;
 const WAITING_MAX: usize = 128;
 /// For waiting, reading and making together.
 const TIME_MAX: Duration = Duration::from_secs(60);
-const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 /// What the cache needs for an item besides its picture.
 const ITEM_BYTES: u64 = 256;
 const USUAL_BYTES: u64 = 30_000;
@@ -231,17 +230,6 @@ impl Thumbnails {
     }
 }
 
-fn installed(program: &str) -> Option<PathBuf> {
-    let can_run = |path: &PathBuf| path.metadata().is_ok_and(|of| of.is_file() && of.permissions().mode() & 0o111 != 0);
-    let folders = std::env::var_os("PATH")?;
-    let absolute = std::env::split_paths(&folders).filter(|folder| folder.is_absolute());
-    absolute.map(|folder| folder.join(program)).find(can_run)
-}
-
-fn file_in_memory() -> io::Result<File> {
-    Ok(memfd_create("thumbnail", MemfdFlags::CLOEXEC)?.into())
-}
-
 /// What is left out of a video is a hole, which takes no memory.
 async fn copy_in_memory(drive: &DriveService, file: &StoredFile, source: Source) -> Result<File, ThumbnailError> {
     let bytes = file.revision.bytes;
@@ -279,52 +267,23 @@ async fn make(
     program: Option<PathBuf>,
     memory: u64,
 ) -> Result<Kept, ThumbnailError> {
-    let output = file_in_memory()?;
-    // This path leads to the running binary even after an upgrade has replaced it.
-    let mut command = Command::new("/proc/self/exe");
-    command.arg0("onggi").args([maker::COMMAND, source.name(), &edge.to_string()]).args(program);
-    // The environment may have secrets.
-    command.env_clear().envs(std::env::var_os("LD_LIBRARY_PATH").map(|path| ("LD_LIBRARY_PATH", path)));
-    command.env(maker::MEMORY_VARIABLE, memory.to_string());
-    command.current_dir("/").stdin(input).stdout(output.try_clone()?).stderr(Stdio::null());
-    let status = Process(command.spawn()?).ended().await?;
+    let mut arguments = [maker::COMMAND, source.name(), &edge.to_string()].map(OsString::from).to_vec();
+    arguments.extend(program.map(OsString::from));
+    let (status, output) = sandbox::run(arguments, input, memory).await?;
     if status.signal() == Some(Signal::KILL.as_raw()) {
         // The machine was short of memory, which says nothing about the file.
         return Err(ThumbnailError::Busy);
     }
     let length = output.metadata()?.len();
-    if status.code() == Some(maker::NOT_CONFINED.into()) {
+    if status.code() == Some(sandbox::NOT_CONFINED.into()) {
         return Ok(Err("the server's kernel has no Landlock, without which it runs no other program on it"));
     }
-    if !status.success() || !(1..=maker::OUTPUT_BYTES_MAX).contains(&length) {
+    if !status.success() || !(1..=sandbox::OUTPUT_BYTES_MAX).contains(&length) {
         return Ok(Err("it is damaged, too large, or in a format that is not known"));
     }
     let mut picture = vec![0; length as usize];
     output.read_exact_at(&mut picture, 0)?;
     Ok(Ok(picture.into()))
-}
-
-/// Killed when it is dropped.
-struct Process(Child);
-
-impl Process {
-    async fn ended(mut self) -> io::Result<ExitStatus> {
-        loop {
-            match self.0.try_wait()? {
-                Some(status) => return Ok(status),
-                None => sleep(LOOK_INTERVAL).await,
-            }
-        }
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        if self.0.kill().is_ok() {
-            // The wait takes as long as the kernel needs to free its memory.
-            let _ = self.0.wait();
-        }
-    }
 }
 
 #[cfg(test)]

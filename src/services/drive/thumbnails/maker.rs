@@ -1,54 +1,24 @@
 //! Maker: the process that turns one file, its standard input, into one thumbnail on its standard output.
-//! Invariant: it gives up its rights and limits its resources before it looks at the first byte, because anybody who
-//! can upload chooses the bytes.
+//! Does not own: its limits (`sandbox`).
 
-use std::io::{self, Cursor, Read, Write};
-use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode};
+use std::io::{self, Cursor, Write};
+use std::path::PathBuf;
+use std::process::ExitCode;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use image::codecs::jpeg::JpegEncoder;
 use image::codecs::png::PngEncoder;
 use image::metadata::Orientation;
 use image::{DynamicImage, ImageDecoder, ImageEncoder, ImageReader};
-use landlock::{
-    ABI, Access, AccessFs, AccessNet, Ruleset, RulesetAttr, RulesetCreatedAttr, RulesetStatus, Scope,
-    path_beneath_rules,
-};
-use rustix::process::{Resource, Rlimit, getrlimit, nice, setrlimit};
 
+use crate::drive::sandbox;
 use crate::drive::thumbnails::colours::{Profile, shrunk};
 
 /// The first argument of the process. The source, the edge and the path of a program follow.
 pub(super) const COMMAND: &str = "make-thumbnail";
-/// The variable of the environment that lowers the limit on memory, in bytes.
-pub(super) const MEMORY_VARIABLE: &str = "THUMBNAIL_MEMORY_BYTES";
-/// The exit code if a program was not run because the kernel cannot confine it.
-pub(super) const NOT_CONFINED: u8 = 77;
-pub(super) const OUTPUT_BYTES_MAX: u64 = 20 << 20;
 
 const PIXELS_MAX: u64 = 120_000_000;
-const MEMORY_BYTES_MAX: u64 = 1 << 30;
-const PROCESSOR_SECONDS_MAX: u64 = 20;
 const JPEG_QUALITY: u8 = 80;
-/// What programs may read: their libraries and fonts.
-const SYSTEM: [&str; 14] = [
-    "/bin",
-    "/lib",
-    "/lib64",
-    "/usr/bin",
-    "/usr/lib",
-    "/usr/lib64",
-    "/usr/share",
-    "/usr/local/lib",
-    "/usr/local/share/fonts",
-    "/nix/store",
-    "/etc/ld.so.cache",
-    "/etc/fonts",
-    "/var/cache/fontconfig",
-    "/dev/urandom",
-];
 /// Containers that hold their own frames. Playlists, which name other files and URLs, are not among them.
 const VIDEO_FORMATS: &str = "mov,matroska,avi,mpegts,mpeg,ogg,flv,asf,tiff_pipe";
 
@@ -103,21 +73,13 @@ pub fn run_if_asked() -> Option<ExitCode> {
 }
 
 fn run(source: Source, edge: u32, program: Option<PathBuf>) -> Result<ExitCode> {
-    limit_resources()?;
-    let Some(program) = program else {
-        // The decoders are written in Rust and open nothing, so they also run on kernels without Landlock.
-        let _ = confine(&[]);
-        let mut bytes = Vec::new();
-        io::stdin().read_to_end(&mut bytes)?;
-        io::stdout().write_all(&of_picture(&bytes, edge)?)?;
-        io::stdout().flush()?;
-        return Ok(ExitCode::SUCCESS);
-    };
-    let readable: Vec<&Path> = SYSTEM.iter().map(Path::new).chain([program.as_path()]).collect();
-    if !confine(&readable).unwrap_or(false) {
-        return Ok(ExitCode::from(NOT_CONFINED));
+    if let Some(program) = program {
+        return sandbox::become_program(&program, &arguments(source, edge));
     }
-    Err(Command::new(&program).args(arguments(source, edge).split(' ')).exec()).context("cannot run the program")
+    let bytes = sandbox::confined_input()?;
+    io::stdout().write_all(&of_picture(&bytes, edge)?)?;
+    io::stdout().flush()?;
+    Ok(ExitCode::SUCCESS)
 }
 
 fn arguments(source: Source, edge: u32) -> String {
@@ -132,39 +94,6 @@ fn arguments(source: Source, edge: u32) -> String {
         Source::Heif => format!("-p -s {edge} /proc/self/fd/0 /proc/self/fd/1"),
         Source::Pdf | Source::Picture => format!("-f 1 -l 1 -singlefile -cropbox -jpeg -scale-to {edge} -"),
     }
-}
-
-fn limit_resources() -> io::Result<()> {
-    let given = std::env::var(MEMORY_VARIABLE).ok().and_then(|bytes| bytes.parse::<u64>().ok());
-    let memory = given.unwrap_or(u64::MAX).min(MEMORY_BYTES_MAX);
-    for (resource, soft, hard) in [
-        (Resource::Data, memory, memory),
-        // At the first limit comes a signal that tells it from a lack of memory.
-        (Resource::Cpu, PROCESSOR_SECONDS_MAX, PROCESSOR_SECONDS_MAX + 1),
-        (Resource::Fsize, OUTPUT_BYTES_MAX, OUTPUT_BYTES_MAX),
-        // A core dump would put the file on a disk.
-        (Resource::Core, 0, 0),
-    ] {
-        let allowed = getrlimit(resource).maximum.unwrap_or(u64::MAX);
-        setrlimit(resource, Rlimit { current: Some(soft.min(allowed)), maximum: Some(hard.min(allowed)) })?;
-    }
-    // The server goes first for the processor, and last when memory runs out. Both are only wishes.
-    let _ = nice(3);
-    let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
-    Ok(())
-}
-
-/// Forbids all other files and, on newer kernels, TCP and signals. Returns whether the kernel enforces the first.
-fn confine(readable: &[&Path]) -> Result<bool> {
-    let abi = ABI::V6;
-    let status = Ruleset::default()
-        .handle_access(AccessFs::from_all(abi))?
-        .handle_access(AccessNet::from_all(abi))?
-        .scope(Scope::from_all(abi))?
-        .create()?
-        .add_rules(path_beneath_rules(readable, AccessFs::from_read(abi)))?
-        .restrict_self()?;
-    Ok(status.ruleset != RulesetStatus::NotEnforced)
 }
 
 /// Returns a PNG if the picture has transparent parts, else a JPEG. It stands upright, and has none of the metadata,

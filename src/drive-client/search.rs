@@ -1,0 +1,81 @@
+//! `onggi drive search`: finds files by the words in them.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::Args;
+use onggi_client::output;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::client::DriveClient;
+use crate::entries::text;
+use crate::sharing;
+
+/// How often, and how long, the command waits for files that were just uploaded.
+const WAITS_MAX: u32 = 10;
+const WAIT: Duration = Duration::from_millis(500);
+
+#[derive(Debug, Args)]
+pub struct SearchArguments {
+    /// Words that a file must all contain
+    #[arg(required = true)]
+    words: Vec<String>,
+    /// Search only this folder
+    #[arg(long, value_name = "FOLDER")]
+    path: Option<String>,
+    /// Maximum number of files, newest first
+    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
+    limit: u32,
+}
+
+#[derive(Deserialize)]
+struct Page {
+    hits: Vec<Value>,
+    cursor: Option<String>,
+    indexing: bool,
+}
+
+pub async fn search(client: &DriveClient, arguments: SearchArguments, json: bool) -> Result<()> {
+    let (query, limit) = (arguments.words.join(" "), arguments.limit as usize);
+    let (mut hits, mut cursor, mut waits) = (Vec::<Value>::new(), None::<String>, 0);
+    let is_indexing = loop {
+        let asked = json!({ "query": query, "path": arguments.path, "limit": limit - hits.len(), "cursor": cursor });
+        let page: Page = client.call("/files/search_contents", &asked).await?;
+        if page.indexing && cursor.is_none() && waits < WAITS_MAX {
+            waits += 1;
+            tokio::time::sleep(WAIT).await;
+            continue;
+        }
+        hits.extend(page.hits);
+        cursor = page.cursor;
+        if cursor.is_none() || hits.len() >= limit {
+            break page.indexing;
+        }
+    };
+    if json {
+        return output::print_json(&json!({ "hits": hits, "has_more": cursor.is_some(), "indexing": is_indexing }));
+    }
+    let has_shared = client.root().is_none() && hits.iter().any(|hit| hit["root"].is_string());
+    let names = if has_shared { sharing::names_of_roots(client).await? } else { HashMap::new() };
+    for hit in &hits {
+        let path = text(&hit["entry"]["path"]);
+        match hit["root"].as_str().and_then(|root| names.get(root)) {
+            Some(name) => println!("{path} (in {name})"),
+            None => println!("{path}"),
+        }
+        if let Some(context) = hit["context"].as_str() {
+            println!("    {context}");
+        }
+    }
+    if cursor.is_some() {
+        eprintln!("more files match: add a word, or raise --limit");
+    } else if hits.is_empty() {
+        eprintln!("no file has these words");
+    }
+    if is_indexing {
+        eprintln!("some files are not indexed yet: search again later");
+    }
+    Ok(())
+}

@@ -1,0 +1,98 @@
+//! `/files/search_contents`: finds files by the words in them.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use http::StatusCode;
+use onggi_services::drive::contents::Query;
+use onggi_services::drive::contents::lookup::{Hit, Rank, Wanted};
+use onggi_services::drive::name::{QUERY, QUERY_WORDS};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::entry_json::EntryJson;
+use crate::error::{DriveError, Result};
+use crate::operations::search::{Kind, condition, time};
+use crate::request::{self, Document, OwnOrSharedDrive, Root};
+use crate::router::DriveApi;
+
+const PAGE_HITS: usize = 20;
+const PAGE_HITS_MAX: usize = 100;
+
+#[derive(Deserialize, ToSchema)]
+pub struct SearchContents {
+    /// Words that must all be in the file.
+    query: String,
+    /// The folder to search. Without it and without `root`: your drive, and all that is shared with you.
+    path: Option<String>,
+    /// Default: any kind.
+    #[serde(default)]
+    kinds: Vec<Kind>,
+    /// Both times are compared with `client_modified`, or else `modified`.
+    #[schema(format = DateTime)]
+    modified_from: Option<String>,
+    #[schema(format = DateTime)]
+    modified_before: Option<String>,
+    /// At most 100.
+    #[schema(default = json!(PAGE_HITS))]
+    limit: Option<usize>,
+    /// For the next page of the same search.
+    cursor: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct FoundContents {
+    /// By `modified`, newest first. A page may be empty although more follow.
+    hits: Vec<HitJson>,
+    has_more: bool,
+    cursor: Option<String>,
+    /// Some of the files are not indexed yet, so a later search may find more.
+    indexing: bool,
+}
+
+#[derive(Serialize, ToSchema)]
+pub struct HitJson {
+    entry: EntryJson,
+    /// The shared folder or file to which the entry's path is relative. `null` in your own drive.
+    root: Option<String>,
+    /// The line with the first word, as plain text. `null` if the file could not be read in time.
+    context: Option<String>,
+}
+
+/// Search by words in the contents of files
+///
+/// The answer is 501 if the setting `drive.search_contents` is off.
+#[utoipa::path(
+    post, path = "/files/search_contents", tag = "listing", params(Root), request_body = SearchContents,
+    responses((status = 200, description = "The files that have all words.", body = FoundContents)),
+)]
+pub async fn search_contents(
+    State(api): State<DriveApi>,
+    OwnOrSharedDrive(actor): OwnOrSharedDrive,
+    Document(asked): Document<SearchContents>,
+) -> Result<Json<FoundContents>> {
+    let Some(contents) = api.contents() else {
+        let message = "this server does not search contents: `drive.search_contents` is off";
+        return Err(DriveError::new(StatusCode::NOT_IMPLEMENTED, "not_implemented", message));
+    };
+    QUERY.check(&asked.query).and(QUERY_WORDS.check(&asked.query)).map_err(onggi_services::Error::from)?;
+    // The cursor is a place in the order of hits, so a forged one finds nothing else.
+    let rank = |cursor: &str| Rank::parse(cursor).ok_or_else(|| DriveError::invalid("`cursor` is not of a search"));
+    let wanted = Wanted {
+        query: Query::new(&asked.query),
+        folder: asked.path.as_deref().map(request::at).transpose()?,
+        fits: Arc::new(condition(asked.kinds, time(asked.modified_from)?, time(asked.modified_before)?)),
+        after: asked.cursor.as_deref().map(rank).transpose()?,
+        limit: asked.limit.unwrap_or(PAGE_HITS).clamp(1, PAGE_HITS_MAX),
+    };
+    let found = contents.search(api.services(), &actor, wanted).await?;
+    let (hits, cursor) = (found.hits.into_iter().map(HitJson::from).collect(), found.next.map(Rank::text));
+    Ok(Json(FoundContents { hits, has_more: cursor.is_some(), cursor, indexing: found.is_indexing }))
+}
+
+impl From<Hit> for HitJson {
+    fn from(Hit { actor, entry, context }: Hit) -> Self {
+        Self { entry: EntryJson::new(&actor, &entry), root: request::root_of(&actor), context }
+    }
+}

@@ -1,0 +1,271 @@
+//! Indexer: brings the index of a drive up to date, in short turns.
+//! Owns: following the feed, and the sweep, which removes purged files and retries those that could not be read.
+//! Invariant: a turn commits its documents together with its progress, so it may end anywhere.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use onggi_cluster::id::{EntryId, UserId};
+use onggi_cluster::metadata::key::TreeSpace;
+use onggi_cluster::metadata::names::drive_bucket_names;
+use onggi_cluster::metadata::tree::command::At;
+use onggi_cluster::metadata::tree::query::{ChangesAfter, TreeEvent};
+use onggi_cluster::metadata::view::MetadataView;
+use onggi_cluster::metadata::{account, tree};
+use onggi_search::index::{Changes, Document, Index};
+use onggi_search::words;
+use tokio::time::{Instant, timeout};
+
+use crate::drive::DriveService;
+use crate::drive::contents::extractor::{Source, UNREAD};
+use crate::drive::contents::progress::{DriveState, Progress};
+use crate::drive::contents::{ContentSearch, blocking};
+use crate::drive::entries::Entry;
+use crate::drive::feed::version_of;
+use crate::{BoxError, Result, Services};
+
+/// A turn begins no other file after this time, or with this many bytes of terms.
+const TURN_TIME: Duration = Duration::from_secs(1);
+const TURN_BYTES: usize = 8 << 20;
+const FILE_TIME_MAX: Duration = Duration::from_secs(60);
+const RETRY_AFTER: Duration = Duration::from_secs(30);
+/// Between two sweeps of a drive, each of which looks up all its documents.
+const SWEEP_PAUSE: Duration = Duration::from_secs(300);
+const SWEEP_PAUSE_MS_PER_FILE: u64 = 10;
+/// Entries that are read at once.
+const PAGE: usize = 200;
+
+/// When a drive needs its next turn.
+enum Next {
+    AfterChange,
+    Now,
+    At(Instant),
+}
+
+/// Entries, each with what to index for it. With `None`, its document is removed.
+type Work = Vec<(u64, Option<Source>)>;
+
+impl ContentSearch {
+    pub(super) async fn work(&self, services: &Services) {
+        loop {
+            let turn = self.0.schedule.lock().begin_turn();
+            let Some((owner, lane)) = turn else {
+                self.0.has_work.notified().await;
+                continue;
+            };
+            let next = self.turn(services, owner).await.unwrap_or_else(|error| {
+                tracing::info!(%error, user = owner.0, "the search index of a drive is updated later");
+                Next::At(Instant::now() + RETRY_AFTER)
+            });
+            let mut schedule = self.0.schedule.lock();
+            schedule.end_turn(owner);
+            match next {
+                Next::AfterChange => {}
+                Next::Now => schedule.ask(owner, lane),
+                Next::At(time) => {
+                    schedule.later.insert(owner, time);
+                }
+            }
+        }
+    }
+
+    async fn turn(&self, services: &Services, owner: UserId) -> Result<Next, BoxError> {
+        let (drive, index) = (&services.drive, self.index_of(services, owner));
+        let (state, of_disk) = (state_of(drive, owner).await?, index.clone());
+        let Some(state) = state else {
+            blocking(move || of_disk.remove()).await??;
+            return Ok(Next::AfterChange);
+        };
+        let (before, progress) = blocking(move || resume(&of_disk, &state)).await??;
+        let shared = self.0.clone();
+        // Without that file the disk is not mounted, or was replaced by an empty one.
+        if !blocking(move || shared.data_dir.join("drive.json").exists() && shared.indexes.has_space(0)).await? {
+            return Ok(Next::At(Instant::now() + RETRY_AFTER));
+        }
+        let mut turn = Turn {
+            search: self,
+            drive,
+            tree: state.tree,
+            index,
+            progress: progress.clone(),
+            changes: Changes::new(),
+            bytes: 0,
+            end: Instant::now() + TURN_TIME,
+        };
+        // A sweep sees only what is committed.
+        let is_settled = turn.follow_feed().await? && turn.changes.is_empty();
+        let next = if is_settled { turn.sweep_if_due(owner, &state).await? } else { Next::Now };
+        if turn.progress == progress && turn.changes.is_empty() {
+            return Ok(next);
+        }
+        let (cursor, index, changes) = (serde_json::to_string(&turn.progress)?, turn.index, turn.changes);
+        let is_committed = blocking(move || index.commit(before.as_deref(), &changes, &cursor)).await??;
+        Ok(if is_committed { next } else { Next::Now })
+    }
+}
+
+async fn state_of(drive: &DriveService, owner: UserId) -> Result<Option<DriveState>> {
+    let user = drive.metadata.read_system(move |view| account::query::user(view, owner)).await?;
+    let Some(user) = user else { return Ok(None) };
+    let (key, names) = (owner.owner_key(), drive_bucket_names(owner, &user.name));
+    drive.metadata.read_owner(key, move |view| DriveState::read(view, key, &names)).await
+}
+
+/// Returns the stored cursor and what it says. An index of another history is removed.
+fn resume(index: &Index, state: &DriveState) -> std::io::Result<(Option<String>, Progress)> {
+    let Some(cursor) = index.cursor() else { return Ok((None, Progress::new(state))) };
+    match Progress::parse(&cursor).filter(|progress| progress.is_of(state)) {
+        Some(progress) => Ok((Some(cursor), progress)),
+        None => index.remove().map(|()| (None, Progress::new(state))),
+    }
+}
+
+struct Turn<'a> {
+    search: &'a ContentSearch,
+    drive: &'a DriveService,
+    tree: TreeSpace,
+    index: Index,
+    progress: Progress,
+    changes: Changes,
+    bytes: usize,
+    end: Instant,
+}
+
+impl Turn<'_> {
+    fn is_over(&self) -> bool {
+        self.bytes >= TURN_BYTES || Instant::now() >= self.end
+    }
+
+    /// Returns whether it has reached the end. A page that is left in the middle is read again by the next turn, which
+    /// skips the files that the index has.
+    async fn follow_feed(&mut self) -> Result<bool> {
+        let tree = self.tree;
+        loop {
+            let after = ChangesAfter { seq: self.progress.seq, within: self.progress.within.clone() };
+            let page = self.drive.metadata.read_owner(tree.0.owner, move |view| feed_page(view, tree, &after));
+            let (work, next, has_more) = page.await?;
+            let (index, entries) = (self.index.clone(), Vec::from_iter(work.iter().map(|(entry, _)| *entry)));
+            let known =
+                if entries.is_empty() { Vec::new() } else { blocking(move || index.of_entries(&entries)).await? };
+            let known: HashMap<u64, Document> = known.iter().map(|document| (document.entry, *document)).collect();
+            for (entry, source) in work {
+                let indexed = match self.changes.get(&entry) {
+                    Some(change) => change.as_ref().map(|(document, _)| *document),
+                    None => known.get(&entry).copied(),
+                };
+                let indexed = indexed.map(|document| Document { stamp: document.stamp & !UNREAD, ..document });
+                if indexed == source.as_ref().map(Source::document) {
+                    continue;
+                }
+                if self.is_over() && !self.changes.is_empty() {
+                    return Ok(false);
+                }
+                self.take(entry, source).await?;
+            }
+            (self.progress.seq, self.progress.within) = (next.seq, next.within);
+            if !has_more || self.is_over() {
+                return Ok(!has_more);
+            }
+        }
+    }
+
+    /// A file that cannot be read gets a document without terms, so that it does not hold up the others.
+    async fn take(&mut self, entry: u64, source: Option<Source>) -> Result<()> {
+        let Some(source) = source else {
+            self.changes.insert(entry, None);
+            return Ok(());
+        };
+        let text = timeout(FILE_TIME_MAX, self.search.0.extractor.text(self.drive, &source)).await;
+        let (mut document, mut terms) = (source.document(), String::new());
+        match text.unwrap_or_else(|late| Err(late.into())) {
+            Ok(text) => terms = blocking(move || words::terms(&text)).await?,
+            Err(error) => {
+                tracing::debug!(%error, entry, "a file is indexed later");
+                document.stamp |= UNREAD;
+                self.progress.swept = None;
+            }
+        }
+        self.bytes += terms.len();
+        self.changes.insert(entry, Some((document, terms)));
+        Ok(())
+    }
+
+    async fn sweep_if_due(&mut self, owner: UserId, state: &DriveState) -> Result<Next> {
+        if self.progress.sweeping.is_none() {
+            if self.progress.swept == Some(state.purged) {
+                return Ok(Next::AfterChange);
+            }
+            let mut schedule = self.search.0.schedule.lock();
+            if let Some(until) = schedule.sweep_pauses.get(&owner) {
+                return Ok(Next::At(*until));
+            }
+            let pause = SWEEP_PAUSE + Duration::from_millis(state.files.saturating_mul(SWEEP_PAUSE_MS_PER_FILE));
+            schedule.sweep_pauses.insert(owner, Instant::now() + pause);
+            (self.progress.swept, self.progress.sweeping) = (Some(state.purged), Some(0));
+        }
+        self.sweep().await?;
+        Ok(Next::Now)
+    }
+
+    async fn sweep(&mut self) -> Result<()> {
+        let (tree, index, after) = (self.tree, self.index.clone(), self.progress.sweeping.unwrap_or(0));
+        let documents = blocking(move || {
+            let mut documents = index.all();
+            documents.retain(|document| document.entry > after);
+            documents.sort_unstable_by_key(|document| document.entry);
+            documents
+        });
+        let documents = documents.await?;
+        for page in documents.chunks(PAGE) {
+            let (last, page) = (page.last().map(|document| document.entry), page.to_vec());
+            let work = self.drive.metadata.read_owner(tree.0.owner, move |view| stale(view, tree, &page)).await?;
+            for (entry, source) in work {
+                self.take(entry, source).await?;
+                self.progress.sweeping = Some(entry);
+                if self.is_over() {
+                    return Ok(());
+                }
+            }
+            self.progress.sweeping = last;
+            if self.is_over() {
+                return Ok(());
+            }
+        }
+        self.progress.sweeping = None;
+        Ok(())
+    }
+}
+
+/// Returns the files of a page, the position after it, and whether more follow. Rows of live entries never expire, so
+/// the feed from 0 on has all files.
+fn feed_page(
+    view: &dyn MetadataView,
+    tree: TreeSpace,
+    after: &ChangesAfter,
+) -> onggi_cluster::Result<(Work, ChangesAfter, bool)> {
+    let (page, mut work) = (tree::query::changes(view, tree, EntryId::ROOT, true, after, PAGE)?, Work::new());
+    for event in page.events {
+        if let TreeEvent::Changed { path, entry } = event
+            && !entry.is_folder()
+        {
+            work.push((entry.id.0, Source::of(view, tree, Entry { path, record: entry })?));
+        }
+    }
+    let next = if page.has_more { page.next } else { ChangesAfter { seq: version_of(view, tree)?, within: None } };
+    Ok((work, next, page.has_more))
+}
+
+/// Files in the trash keep their documents, because they may come back. The feed then reports them, also unread ones.
+fn stale(view: &dyn MetadataView, tree: TreeSpace, documents: &[Document]) -> onggi_cluster::Result<Work> {
+    let mut work = Work::new();
+    for document in documents {
+        let entry = EntryId(document.entry);
+        if document.stamp & UNREAD != 0 {
+            let found = tree::query::find(view, tree, &At::Entry(entry))?;
+            work.push((entry.0, found.map_or(Ok(None), |found| Source::of(view, tree, found.into()))?));
+        } else if tree::query::wherever(view, tree, entry)?.is_none() {
+            work.push((entry.0, None));
+        }
+    }
+    Ok(work)
+}

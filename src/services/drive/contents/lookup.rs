@@ -1,0 +1,295 @@
+//! Lookup: answers a search from the indexes, the trees and the files.
+//! Invariant: hits, their order, the cursor and `is_indexing` depend only on files that the person may read now. So
+//! there is no score, which would weigh words by other files, and no limit on the candidates that are checked.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{BoxFuture, join_all};
+use onggi_base::admission::ticket;
+use onggi_cluster::ErrorKind;
+use onggi_cluster::id::{EntryId, UserId};
+use onggi_cluster::metadata::outcome::Refusal;
+use onggi_cluster::metadata::tree::command::At;
+use onggi_cluster::metadata::tree::query::{Walk, WalkPage};
+use onggi_cluster::metadata::tree::{self, EntryRecord};
+use onggi_search::index::{Document, Found};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::drive::DriveService;
+use crate::drive::actor::Actor;
+use crate::drive::contents::extractor::{Format, Source, name_of};
+use crate::drive::contents::progress::Progress;
+use crate::drive::contents::schedule::Lane;
+use crate::drive::contents::{ContentSearch, Query, blocking};
+use crate::drive::entries::Entry;
+use crate::drive::shares::{Result as ShareResult, SharedWithMe};
+use crate::{BoxError, Error, Result, Services};
+
+const LOOKUP_TIME_MAX: Duration = Duration::from_secs(10);
+/// For the lines of all hits of a page.
+const CONTEXT_TIME_MAX: Duration = Duration::from_secs(2);
+/// What reading them is charged from the buffers.
+const CONTEXT_BYTES: u64 = 8 << 20;
+/// Candidates that are checked, and entries that are listed, in one read.
+const CHECKED_AT_ONCE: usize = 200;
+const LISTED_AT_ONCE: usize = 1000;
+/// About this many entries are listed in the time that one candidate is checked.
+const LISTED_PER_CHECK: usize = 4;
+
+/// A further condition, on the name and the record.
+pub type Fits = Arc<dyn Fn(&str, &EntryRecord) -> bool + Send + Sync>;
+
+pub struct Wanted {
+    /// Without one, nothing is found.
+    pub query: Option<Query>,
+    /// `None`: all that the actor can read. In their own drive, that includes what others share with them.
+    pub folder: Option<At>,
+    pub fits: Fits,
+    pub after: Option<Rank>,
+    pub limit: usize,
+}
+
+#[derive(Default)]
+pub struct Hits {
+    pub hits: Vec<Hit>,
+    pub next: Option<Rank>,
+    pub is_indexing: bool,
+}
+
+pub struct Hit {
+    /// The person, in the drive or shared folder to which the entry's path belongs.
+    pub actor: Actor,
+    pub entry: Entry,
+    /// `None` if the file could not be read in time.
+    pub context: Option<String>,
+}
+
+/// A place in the order of hits, which is the same on all nodes. The greatest comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Rank {
+    modified_ms: u64,
+    owner: u64,
+    entry: u64,
+}
+
+impl Rank {
+    fn of(owner: UserId, document: &Document) -> Self {
+        Self { modified_ms: document.modified_ms, owner: owner.0, entry: document.entry }
+    }
+
+    pub fn text(self) -> String {
+        format!("{}-{}-{}", self.modified_ms, self.owner, self.entry)
+    }
+
+    pub fn parse(text: &str) -> Option<Self> {
+        let mut numbers = text.splitn(3, '-').map(|number| number.parse::<u64>().ok());
+        let mut next = || numbers.next().flatten();
+        Some(Self { modified_ms: next()?, owner: next()?, entry: next()? })
+    }
+}
+
+/// A folder or a single file that is searched.
+struct Scope {
+    actor: Actor,
+    top: Entry,
+}
+
+impl ContentSearch {
+    pub fn search<'a>(
+        &'a self,
+        services: &'a Services,
+        actor: &'a Actor,
+        wanted: Wanted,
+    ) -> BoxFuture<'a, ShareResult<Hits>> {
+        Box::pin(async move {
+            let scopes = scopes(services, actor, wanted.folder.clone()).await?;
+            let Some(query) = &wanted.query else { return Ok(Hits::default()) };
+            let (mut best, mut is_indexing) = (BTreeMap::<Rank, (Actor, Source)>::new(), false);
+            for (owner, scopes) in scopes {
+                let found = self.candidates(services, owner, query, wanted.after).await?;
+                let done_seq = found.cursor.as_deref().and_then(Progress::parse).map_or(0, |it| it.done_seq());
+                for scope in scopes {
+                    if scope.seq() > done_seq {
+                        is_indexing = true;
+                        self.ask(owner, Lane::Searched);
+                    }
+                    let sources = match scope.first_of(&services.drive, &found.documents, &wanted).await {
+                        // The share has just ended.
+                        Err(Error::Refused(Refusal::NotAMember)) => continue,
+                        sources => sources?,
+                    };
+                    for source in sources {
+                        // A file may be in several shares.
+                        best.entry(Rank::of(owner, &source.document())).or_insert((scope.actor.clone(), source));
+                        if best.len() > wanted.limit + 1 {
+                            best.pop_first();
+                        }
+                    }
+                }
+            }
+            let mut next = None;
+            if best.len() > wanted.limit {
+                best.pop_first();
+                next = best.keys().next().copied();
+            }
+            let hits = self.with_context(&services.drive, query, best.into_values().rev().collect()).await?;
+            Ok(Hits { hits, next, is_indexing })
+        })
+    }
+
+    /// Returns the documents of a drive that match, in the order of hits.
+    async fn candidates(
+        &self,
+        services: &Services,
+        owner: UserId,
+        query: &Query,
+        after: Option<Rank>,
+    ) -> Result<Found> {
+        let (index, query) = (self.index_of(services, owner), query.clone());
+        let lookup = async {
+            let permit = self.0.lookups.clone().acquire_owned().await;
+            let find = move || {
+                let _permit = permit;
+                let mut found = index.find(&query);
+                found.documents.retain(|document| after.is_none_or(|after| Rank::of(owner, document) < after));
+                found.documents.sort_unstable_by_key(|document| Reverse(Rank::of(owner, document)));
+                found
+            };
+            blocking(find).await
+        };
+        let late = || onggi_cluster::Error::new(ErrorKind::Unavailable, "the search index is busy, or its disk hangs");
+        timeout(LOOKUP_TIME_MAX, lookup).await.map_err(|_| late())?
+    }
+
+    /// Leaves out files whose text turns out not to match.
+    async fn with_context(&self, drive: &DriveService, query: &Query, found: Vec<(Actor, Source)>) -> Result<Vec<Hit>> {
+        if found.is_empty() {
+            return Ok(Vec::new());
+        }
+        let _memory = ticket::reserve(CONTEXT_BYTES).await?;
+        let (deadline, mut reading) = (Instant::now() + CONTEXT_TIME_MAX, Vec::new());
+        for (_, source) in &found {
+            reading.push(timeout_at(deadline, self.line(drive, query, source)));
+        }
+        let (lines, mut hits) = (join_all(reading).await, Vec::new());
+        for ((actor, source), line) in found.into_iter().zip(lines) {
+            let context = match line {
+                Ok(Ok(None)) => continue,
+                Ok(Ok(line)) => line,
+                Ok(Err(_)) | Err(_) => None,
+            };
+            hits.push(Hit { actor, entry: source.file.entry, context });
+        }
+        Ok(hits)
+    }
+
+    async fn line(&self, drive: &DriveService, query: &Query, source: &Source) -> Result<Option<String>, BoxError> {
+        let (shared, query) = (&self.0, query.clone());
+        let cached = shared.extractor.cached(source);
+        let needs_process = cached.is_none() && source.format != Format::Plain;
+        let permits = if needs_process { &shared.hit_processes } else { &shared.hit_reads };
+        let _permit = permits.acquire().await?;
+        let text = match cached {
+            Some(text) => text,
+            None => shared.extractor.text(drive, source).await?,
+        };
+        Ok(blocking(move || query.line_in(&text)).await?)
+    }
+}
+
+/// Returns them by the owner of their drive.
+async fn scopes(services: &Services, actor: &Actor, folder: Option<At>) -> ShareResult<BTreeMap<UserId, Vec<Scope>>> {
+    let is_everywhere = folder.is_none() && actor.member.is_none();
+    let top = services.drive.entry(actor, folder.unwrap_or(At::Path(Vec::new()))).await?;
+    let mut scopes = BTreeMap::from([(actor.principal.user, vec![Scope { actor: actor.clone(), top }])]);
+    if is_everywhere {
+        for SharedWithMe { actor, top, .. } in services.shares.shared_with(actor, None).await? {
+            scopes.entry(actor.principal.user).or_default().push(Scope { actor, top });
+        }
+    }
+    Ok(scopes)
+}
+
+impl Scope {
+    /// Returns its last change.
+    fn seq(&self) -> u64 {
+        self.top.record.folder().map_or(self.top.record.changed_seq, |folder| folder.subtree_seq)
+    }
+
+    /// Returns the first candidates that are in the scope: a page and one more. Once checking them has cost as much as
+    /// a listing, the listing narrows them, so a small folder in a huge drive is cheap.
+    async fn first_of(&self, drive: &DriveService, candidates: &[Document], wanted: &Wanted) -> Result<Vec<Source>> {
+        let totals = self.top.record.totals();
+        let listing_cost = (totals.files + totals.folders) as usize / LISTED_PER_CHECK;
+        let before_listing = listing_cost / CHECKED_AT_ONCE * CHECKED_AT_ONCE;
+        let (first, rest) = candidates.split_at(before_listing.min(candidates.len()));
+        let (mut sources, mut narrowed) = (Vec::new(), Vec::new());
+        self.check(drive, first, wanted, &mut sources).await?;
+        if sources.len() > wanted.limit {
+            return Ok(sources);
+        }
+        if rest.len() > listing_cost {
+            let inside = self.files(drive).await?;
+            narrowed.extend(rest.iter().filter(|document| inside.contains(&document.entry)).copied());
+        } else {
+            narrowed.extend_from_slice(rest);
+        }
+        self.check(drive, &narrowed, wanted, &mut sources).await?;
+        Ok(sources)
+    }
+
+    /// Adds the candidates that the actor can reach, and whose newest revision is the indexed one.
+    async fn check(
+        &self,
+        drive: &DriveService,
+        candidates: &[Document],
+        wanted: &Wanted,
+        sources: &mut Vec<Source>,
+    ) -> Result<()> {
+        let top = self.top.record.id;
+        for some in candidates.chunks(CHECKED_AT_ONCE) {
+            let (some, fits, missing) = (some.to_vec(), wanted.fits.clone(), wanted.limit + 1 - sources.len());
+            if missing == 0 {
+                break;
+            }
+            let checked = drive.read_within(&self.actor, move |view, reach| {
+                let mut checked = Vec::new();
+                let Some(top) = reach.find(view, &At::Entry(top))? else { return Ok(checked) };
+                let below = format!("{}/", top.path.trim_end_matches('/'));
+                for document in &some {
+                    let entry = reach.find(view, &At::Entry(EntryId(document.entry)))?;
+                    let entry = entry.filter(|entry| entry.path == top.path || entry.path.starts_with(&below));
+                    let Some(entry) = entry.filter(|entry| fits(name_of(entry), &entry.record)) else { continue };
+                    checked.extend(Source::of(view, reach.tree, entry)?.filter(|it| it.document() == *document));
+                    if checked.len() == missing {
+                        break;
+                    }
+                }
+                Ok(checked)
+            });
+            sources.extend(checked.await?);
+        }
+        Ok(())
+    }
+
+    async fn files(&self, drive: &DriveService) -> Result<HashSet<u64>> {
+        let (folder, limit) = (self.top.record.id, LISTED_AT_ONCE);
+        let (mut files, mut after) = (HashSet::from([folder.0]), None);
+        loop {
+            let walk = Walk { folder, prefix: String::new(), recursive: true, after, unchanged_since: None, limit };
+            let page = drive.read_within(&self.actor, move |view, reach| match reach.holds(view, folder)? {
+                true => tree::query::walk(view, reach.tree, &walk),
+                false => Ok(WalkPage::default()),
+            });
+            let page = page.await?;
+            files.extend(page.entries.iter().map(|walked| walked.record.id.0));
+            after = page.next;
+            if after.is_none() {
+                return Ok(files);
+            }
+        }
+    }
+}

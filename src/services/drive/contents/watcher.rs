@@ -1,0 +1,119 @@
+//! Watcher: notices which drives have changed, through whichever node or protocol.
+//! Cost: while nothing changes, one read from memory for each group that has a drive, and one for the system group.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use bytes::Bytes;
+use onggi_cluster::Route;
+use onggi_cluster::id::{GroupId, UserId};
+use onggi_cluster::metadata::bucket;
+use onggi_cluster::metadata::names::DRIVE_SUFFIX;
+use tokio::time::{Instant, sleep};
+
+use crate::drive::contents::progress::DriveState;
+use crate::drive::contents::schedule::Lane;
+use crate::drive::contents::{ContentSearch, blocking, key};
+use crate::metadata_access::MetadataAccess;
+use crate::{Result, Services};
+
+const PAUSE_MIN: Duration = Duration::from_secs(5);
+const PAUSE_MAX: Duration = Duration::from_secs(300);
+/// A pause is this much longer than the round before it, so that many drives in busy groups cost little. A search does
+/// not wait for a round: it asks for its drives itself.
+const PAUSE_FACTOR: u32 = 50;
+const NAMES_PAGE: usize = 1000;
+
+/// What the rounds so far have seen.
+#[derive(Default)]
+struct Seen {
+    key: [u8; 32],
+    system: Option<Bytes>,
+    /// With the names of their buckets. `None` until they were listed.
+    drives: Option<BTreeMap<UserId, String>>,
+    groups: HashMap<GroupId, Option<Bytes>>,
+    states: HashMap<UserId, Option<DriveState>>,
+}
+
+impl ContentSearch {
+    pub(super) async fn watch(&self, services: &Services) {
+        let (metadata, mut seen) = (&services.drive.metadata, Seen::default());
+        loop {
+            let begun = Instant::now();
+            if seen.key != key(services) {
+                seen = Seen { key: key(services), ..Seen::default() };
+            }
+            if let Err(error) = self.list_drives(metadata, &mut seen).await {
+                tracing::debug!(%error, "the drives could not be listed for the search indexes");
+            }
+            let mut groups = BTreeMap::<GroupId, Vec<(UserId, String)>>::new();
+            for (owner, name) in seen.drives.iter().flatten() {
+                groups.entry(metadata.group_of(owner.owner_key())).or_default().push((*owner, name.clone()));
+            }
+            for (group, drives) in groups {
+                if let Err(error) = self.check_group(metadata, &mut seen, group, drives).await {
+                    tracing::debug!(%error, group = group.0, "a group could not be checked for the search indexes");
+                }
+            }
+            let due = self.0.schedule.lock().take_due(Instant::now());
+            for owner in due {
+                self.ask(owner, Lane::Background);
+            }
+            sleep((begun.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
+        }
+    }
+
+    async fn list_drives(&self, metadata: &MetadataAccess, seen: &mut Seen) -> Result<()> {
+        let position = metadata.log_position(Route::System).await?;
+        if seen.drives.is_some() && seen.system == position {
+            return Ok(());
+        }
+        let (mut drives, mut after) = (BTreeMap::new(), None::<String>);
+        loop {
+            let page =
+                metadata.read_system(move |view| bucket::query::bucket_names(view, after.as_deref(), NAMES_PAGE));
+            let page = page.await?;
+            let Some((last, _)) = page.last() else { break };
+            after = Some(last.clone());
+            let of_drives = page.into_iter().filter(|(name, record)| name.ends_with(DRIVE_SUFFIX) && !record.pending);
+            drives.extend(of_drives.map(|(name, record)| (record.owner, name)));
+        }
+        if seen.drives.as_ref() != Some(&drives) {
+            let indexes = self.0.indexes.clone();
+            let mut known: Vec<UserId> = blocking(move || indexes.drives()).await?.into_iter().map(UserId).collect();
+            known.extend(seen.states.keys().copied());
+            // The turn of a drive that is gone removes its index.
+            for owner in known.into_iter().filter(|owner| !drives.contains_key(owner)) {
+                seen.states.remove(&owner);
+                self.ask(owner, Lane::Background);
+            }
+            seen.groups.clear();
+        }
+        (seen.system, seen.drives) = (position, Some(drives));
+        Ok(())
+    }
+
+    async fn check_group(
+        &self,
+        metadata: &MetadataAccess,
+        seen: &mut Seen,
+        group: GroupId,
+        drives: Vec<(UserId, String)>,
+    ) -> Result<()> {
+        let Some((first, _)) = drives.first() else { return Ok(()) };
+        // Read before the drives, so that a change in between causes another check.
+        let position = metadata.log_position(Route::Owner(first.owner_key())).await?;
+        if seen.groups.get(&group) == Some(&position) {
+            return Ok(());
+        }
+        for (owner, name) in drives {
+            let (key, names) = (owner.owner_key(), [name]);
+            let state = metadata.read_owner(key, move |view| DriveState::read(view, key, &names)).await?;
+            if seen.states.insert(owner, state) != Some(state) {
+                self.ask(owner, Lane::Background);
+            }
+        }
+        seen.groups.insert(group, position);
+        Ok(())
+    }
+}
