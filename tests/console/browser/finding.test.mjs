@@ -72,6 +72,20 @@ test('a search is sorted as people count, and narrowed by type, date and folder'
   await ana.checkAccessibility('search')
 })
 
+test('a search finds words in files, and shows their line as text', async () => {
+  const { page } = ana
+  await put('/minutes.md', '# March\n<b>가마</b> 회의록을 보냅니다\nend')
+  await page.goto(`${node.web}/drive`)
+  await page.fill('[type=search]', '회의록')
+  await page.keyboard.press('Enter')
+  await lists(['minutes.md'])
+  const line = ana.row('minutes.md').locator('.context')
+  assert.deepEqual([await line.textContent(), await line.locator('mark').textContent()], ['<b>가마</b> 회의록을 보냅니다', '회의록'])
+  await ana.checkAccessibility('search in contents')
+  assert.ok((await post('/files/delete', { path: '/minutes.md' })).ok())
+  await page.waitForSelector('text=Nothing found')
+})
+
 test('chosen files are one download', async () => {
   await ana.page.goto(`${node.web}/search?q=jar`)
   for (const name of ['jar 9.txt', 'jar.jpg']) await ana.select(name)

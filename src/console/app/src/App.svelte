@@ -44,7 +44,7 @@
         {/if}
       {/key}
     {:else if route.page === 'search'}
-      {#await import('./pages/Search.svelte') then { default: Search }}<Search sought={route.sought} />{:catch error}{@render failed(error)}{/await}
+      {#await managing(import('./pages/Search.svelte')) then { default: Search }}<Search sought={route.sought} />{:catch error}{@render failed(error)}{/await}
     {:else if route.page === 'recent'}
       {#await import('./pages/Recent.svelte') then { default: Recent }}<Recent />{:catch error}{@render failed(error)}{/await}
     {:else if route.page === 'starred'}

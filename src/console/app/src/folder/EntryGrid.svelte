@@ -38,9 +38,11 @@
     /** Grey rows then stand in until there are entries. */
     isLoading?: boolean
     picturesOf?: (entry: Entry) => string[]
+    /** A further cell, for which the rows of a list get a second line. */
+    below?: Snippet<[Entry]>
     empty: Snippet
   }
-  const { entries, selection, order, sort, open, key, items, dropInto, receive, placeOf, marksShared = false, times, more, tiles = false, isLoading = false, picturesOf, empty }: Props = $props()
+  const { entries, selection, order, sort, open, key, items, dropInto, receive, placeOf, marksShared = false, times, more, tiles = false, isLoading = false, picturesOf, below, empty }: Props = $props()
 
   const LIST: Layout = { columns: 1, height: 48 }
   const TILE_WIDTH = 172
@@ -61,7 +63,7 @@
   let holding: ReturnType<typeof setTimeout> | undefined
   let held = false
 
-  const layout = $derived(tiles ? { columns: Math.max(2, Math.floor(width / TILE_WIDTH)), height: TILE_HEIGHT } : LIST)
+  const layout = $derived(tiles ? { columns: Math.max(2, Math.floor(width / TILE_WIDTH)), height: TILE_HEIGHT } : below ? { columns: 1, height: 68 } : LIST)
   const shown = $derived(visible(scrollTop, height, layout, entries.length))
   const rows = $derived(entries.slice(shown.from, shown.to))
   // `aria-activedescendant` must name an existing row. If the active row is not rendered, the next key scrolls to it.
@@ -291,6 +293,7 @@
               name={(event) => chooseName(event, entry, index)}
               tick={(event) => (event.stopPropagation(), selection.toggle(entries, index))}
             />
+            {@render below?.(entry)}
           </div>
         {/each}
       </div>

@@ -9,6 +9,7 @@
   import { inWords } from '../words/errors'
   import { t } from '../words/words'
   import { menuOf, open, pressed } from './actions'
+  import ContextLine from './ContextLine.svelte'
   import EntryGrid from './EntryGrid.svelte'
   import EntryMenu from './EntryMenu.svelte'
   import type { Found } from './found.svelte'
@@ -22,16 +23,23 @@
   interface Props {
     title: string
     found: Found
+    /** Files that have the words in them. They take longer, and join the others when they come. */
+    contents?: { found: Found; words: string }
     /** What the page shows if nothing was found. */
     none: { icon: IconName; text: string }
     order?: Order
     keeps?: (entry: Entry) => boolean
     children?: Snippet
   }
-  const { title, found, none, order: firstOrder = { by: 'name', down: false }, keeps = () => true, children }: Props = $props()
+  const { title, found, contents, none, order: firstOrder = { by: 'name', down: false }, keeps = () => true, children }: Props = $props()
   const selection = new Selection()
   let order = $state.raw(untrack(() => firstOrder))
-  const entries = $derived(sorted(found.entries.filter(keeps), order))
+  const named = $derived(new Set(found.entries.map(({ id }) => id)))
+  const others = $derived(contents?.found.entries.filter(({ id }) => !named.has(id)) ?? [])
+  const entries = $derived(sorted([...found.entries, ...others].filter(keeps), order))
+  const lines = $derived(contents?.found.lines ?? {})
+  const loading = $derived(found.loading || contents?.found.loading)
+  const error = $derived(found.error ?? contents?.found.error)
   const chosen = $derived(selection.entries(entries))
   const items = $derived(menuOf(chosen, entries))
 
@@ -39,14 +47,24 @@
     const asked = found
     return untrack(() => asked.follow())
   })
+
+  $effect(() => {
+    const asked = contents?.found
+    return untrack(() => asked?.follow())
+  })
 </script>
+
+{#snippet context(entry: Entry)}
+  {@const line = lines[entry.id]}
+  {#if line}<ContextLine {line} words={contents?.words ?? ''} />{/if}
+{/snippet}
 
 <Page {title}>
   {#snippet actions()}
     {#if chosen.length > 0}<EntryMenu {items} />{:else}<ViewSwitch />{/if}
   {/snippet}
   {@render children?.()}
-  {#if found.error}<Notice>{inWords(found.error)}</Notice>{/if}
+  {#if error}<Notice>{inWords(error)}</Notice>{/if}
   <EntryGrid
     {entries}
     {selection}
@@ -58,12 +76,14 @@
     placeOf={(entry) => shared.place(entry.path)}
     tiles={view.tiles}
     {picturesOf}
+    below={Object.keys(lines).length > 0 ? context : undefined}
     marksShared
   >
     {#snippet empty()}
-      {#if !found.loading && !found.error}<Icon name={none.icon} size={40} />{/if}
-      <p role="status">{found.loading ? t('loading') : found.error ? '' : none.text}</p>
+      {#if !loading && !error}<Icon name={none.icon} size={40} />{/if}
+      <p role="status">{loading ? t('loading') : error ? '' : none.text}</p>
     {/snippet}
   </EntryGrid>
-  {#if found.more}<p role="status">{t('search_more', { count: entries.length })}</p>{/if}
+  {#if found.more || contents?.found.more}<p role="status">{t('search_more', { count: entries.length })}</p>{/if}
+  {#if contents?.found.isIndexing}<p role="status">{t('search_indexing')}</p>{/if}
 </Page>

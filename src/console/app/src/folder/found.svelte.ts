@@ -9,6 +9,10 @@ export interface Findings {
   more?: boolean
   /** Why some may be missing. */
   error?: unknown
+  /** Of a search in contents: the line that matches, by the id of the entry. */
+  lines?: Record<string, string>
+  /** Whether the server has not read all files yet. */
+  isIndexing?: boolean
 }
 
 /** Requests for one search in one drive. Each reads up to 100,000 names. */
@@ -38,6 +42,8 @@ export class Found {
   entries = $state.raw<Entry[]>([])
   /** Whether there are more results than the server returns at once. */
   more = $state(false)
+  lines = $state.raw<Record<string, string>>({})
+  isIndexing = $state(false)
   loading = $state(true)
   error = $state.raw<unknown>(null)
 
@@ -77,6 +83,9 @@ export class Found {
       this.entries = answer.entries
       this.more = answer.more ?? false
       this.error = answer.error ?? null
+      this.lines = answer.lines ?? {}
+      this.isIndexing = answer.isIndexing ?? false
+      this.#stale ||= this.isIndexing
     } catch (error) {
       if (!signal.aborted) this.error = error
     }

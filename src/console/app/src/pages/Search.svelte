@@ -1,5 +1,6 @@
-<!-- The results of a search by name, kind and date, in the user's drive and in the folders that others share. -->
+<!-- The results of a search by name, contents, kind and date, in the user's drive and in the folders that others share. -->
 <script lang="ts">
+  import { searchContents } from '../api/contents'
   import type { Conditions, SearchKind } from '../api/files'
   import { pathOf } from '../api/members'
   import { router, searchAddress, type Sought } from '../app/route.svelte'
@@ -27,12 +28,21 @@
     const asked = sought
     return new Found((signal) => find(asked, signal))
   })
+  const contents = $derived.by(() => {
+    const asked = sought
+    if (!asked.query) return undefined
+    return { found: new Found((signal) => searchContents(asked.isWithin ? asked.folder : undefined, conditionsOf(asked), signal)), words: asked.query }
+  })
   const narrow = (change: Partial<Sought>) => router.go(searchAddress({ ...sought, ...change }), { replace: true })
   const isEmpty = ({ query, kind, time }: Sought) => !query && !kind && !time
 
+  function conditionsOf(asked: Sought): Conditions {
+    return { query: asked.query, kinds: kinds.filter((kind) => kind === asked.kind), ...times.find(([name]) => name === asked.time)?.[1] }
+  }
+
   async function find(asked: Sought, signal: AbortSignal): Promise<Findings> {
     if (isEmpty(asked)) return { entries: [] }
-    const conditions: Conditions = { query: asked.query, kinds: kinds.filter((kind) => kind === asked.kind), ...times.find(([name]) => name === asked.time)?.[1] }
+    const conditions = conditionsOf(asked)
     if (asked.isWithin) return searched(asked.folder, conditions, RESULTS_MAX, signal)
     const all = await searched('', conditions, RESULTS_MAX, signal)
     const failed = (error: unknown) => void (all.error = error)
@@ -50,6 +60,7 @@
 <Results
   title={sought.query ? t('search_results', { query: sought.query }) : t('search')}
   {found}
+  {contents}
   none={{ icon: 'search', text: isEmpty(sought) ? t('search_hint') : sought.query ? t('search_none', { query: sought.query }) : t('search_nothing') }}
 >
   <div class="filters">

@@ -395,6 +395,7 @@ export const manage = {
   objects_search_none_yet: 'Nothing found for “{query}” so far.',
   objects_search_partial: 'Found so far: {count}. A part of the bucket has not been searched yet.',
   objects_search_more: 'Search further',
+  search_indexing: 'The contents of some files have not been read yet, so more may be found.',
 
   now_private: 'This bucket is private.',
   now_private_policy: 'This bucket is not public. Its policy decides who else has access.',

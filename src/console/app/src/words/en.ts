@@ -71,7 +71,7 @@ export const en = {
   search_results: 'Results for “{query}”',
   search_none: 'Nothing found for “{query}”.',
   search_more: 'Only {count} are shown. Add another word to narrow the search.',
-  search_hint: 'Type a name above, or choose a type or a date.',
+  search_hint: 'Type a name or words from a file above, or choose a type or a date.',
   search_nothing: 'Nothing found.',
   search_kind: 'Type',
   search_any: 'Any',

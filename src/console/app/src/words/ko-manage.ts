@@ -389,6 +389,7 @@ export const manage = {
   objects_search_none_yet: '아직 “{query}”에 대한 결과가 없습니다.',
   objects_search_partial: '지금까지 {count}개를 찾았습니다. 버킷의 일부는 아직 검색하지 않았습니다.',
   objects_search_more: '계속 검색',
+  search_indexing: '일부 파일의 내용을 아직 읽는 중이어서 결과가 더 나올 수 있습니다.',
 
   now_private: '이 버킷은 비공개입니다.',
   now_private_policy: '이 버킷은 공개되어 있지 않습니다. 다른 사람의 접근은 버킷 정책이 정합니다.',

@@ -76,7 +76,7 @@ export const ko: Table = {
   search_results: '“{query}” 검색 결과',
   search_none: '“{query}” 검색 결과가 없습니다.',
   search_more: '{count}개만 표시합니다. 검색어를 추가해 범위를 좁혀 보세요.',
-  search_hint: '위에 이름을 입력하거나 종류 또는 날짜를 선택하세요.',
+  search_hint: '위에 이름이나 파일 내용을 입력하거나 종류 또는 날짜를 선택하세요.',
   search_nothing: '검색 결과가 없습니다.',
   search_kind: '종류',
   search_any: '전체',
