@@ -33,8 +33,7 @@ use crate::operations::regions::{add_region, create_region_token, list_regions, 
 use crate::operations::storage::{confirm_clock, scrub_status, start_scrub, status};
 use crate::operations::teams;
 use crate::operations::users::{create_user, delete_user, hand_over, list_users, update_user};
-use crate::operations::{backup, encryption_keys, history, hosts, lost, rate_limits, second_factor};
-use crate::operations::{backup, encryption_keys, history, hosts, lost, mail, rate_limits};
+use crate::operations::{backup, encryption_keys, history, hosts, lost, mail, rate_limits, second_factor};
 use crate::setup::apply_setup;
 
 pub const PATH_PREFIX: &str = "/admin/v1";

@@ -3,11 +3,8 @@
 use clap::{Args, Subcommand};
 
 use crate::cli::{
-    apply, bucket, clock, cluster, encryption_key, group, key, limit, lost, master_key, node, notification_target,
-    region, scrub, status, team, token, trace, user,
-    apply, bucket, clock, cluster, encryption_key, group, key, ldap, limit, lost, master_key, node,
-    apply, bucket, clock, cluster, encryption_key, group, key, limit, lost, mail, master_key, node,
-    notification_target, region, scrub, status, token, trace, user,
+    apply, bucket, clock, cluster, encryption_key, group, key, ldap, limit, lost, mail, master_key, node,
+    notification_target, region, scrub, status, team, token, trace, user,
 };
 use onggi_base::config::tls::authority_path;
 use onggi_client::connection::ConnectionArguments;

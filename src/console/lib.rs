@@ -18,7 +18,7 @@ use http::{HeaderMap, Uri};
 use crate::assets::{Caching, Requested};
 
 /// Paths that the app routes itself. Each of them is answered with the app, any other path with 404.
-const PAGES: [&str; 22] = [
+const PAGES: [&str; 23] = [
     "/",
     "/drive",
     "/drive/",

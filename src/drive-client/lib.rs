@@ -198,8 +198,6 @@ async fn execute(arguments: DriveArguments) -> Result<()> {
         SignedIn::Unshare { shared, with: Some(user), .. } => {
             sharing::remove_member(&client, &shared, &user, json).await
         }
-        SignedIn::Unshare { shared, with: None } => sharing::revoke_link(&client, &shared, json).await,
-        SignedIn::Unshare { shared, with: Some(user) } => sharing::remove_member(&client, &shared, &user, json).await,
         SignedIn::Comment(arguments) => comments::write(&client, arguments, json).await,
         SignedIn::Comments { path } => comments::list(&client, &path, json).await,
         SignedIn::Uncomment { path, number } => comments::delete(&client, &path, &number, json).await,

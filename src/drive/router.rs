@@ -25,9 +25,7 @@ use crate::compat::{dropbox, google, tus, webdav, wopi};
 use crate::cursor::{CursorKey, SealKey};
 use crate::operations::{
     account, activity, comments, download, entries, links, listing, members, presigned_upload, resume_upload,
-    revisions, rewind, search, share, thumbnail, upload,
-    account, activity, download, entries, links, listing, members, presigned_upload, resume_upload, revisions, rewind,
-    search, share, thumbnail, transfers, upload,
+    revisions, rewind, search, share, thumbnail, transfers, upload,
 };
 
 /// Cheap to clone.

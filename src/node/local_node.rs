@@ -160,6 +160,7 @@ impl StartingNode {
             own.spawn("checks of persons", |stop| node.services.single_sign_on.clone().run(stop));
             if let Some(ldap) = node.services.ldap.clone() {
                 own.spawn("checks of the directory", |stop| ldap.run(stop));
+            }
             if let Some(search) = node.search.clone() {
                 own.spawn("search indexes", |stop| search.run(node.services.clone(), stop));
             }

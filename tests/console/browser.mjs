@@ -18,12 +18,7 @@ mkdirSync(room, { recursive: true })
 for (const name of ['package.json', 'package-lock.json']) copyFileSync(join(here, name), join(room, name))
 execFileSync('npm', ['ci', '--ignore-scripts', '--no-audit', '--no-fund'], { cwd: room, stdio: ['ignore', 'ignore', 'inherit'] })
 
-const all = ['files', 'finding', 'previews', 'office', 'looks', 'many', 'rewind', 'uploads', 'people', 'sharing', 'teams', 'buckets', 'operators', 'access', 'cluster']
-const all = ['files', 'finding', 'previews', 'office', 'looks', 'many', 'rewind', 'uploads', 'people', 'factors', 'sharing', 'buckets', 'operators', 'access', 'cluster']
-const all = ['files', 'finding', 'previews', 'office', 'looks', 'many', 'rewind', 'uploads', 'people', 'sharing', 'buckets', 'operators', 'directory', 'access', 'cluster']
-const all = ['files', 'finding', 'previews', 'office', 'looks', 'many', 'rewind', 'uploads', 'people', 'sharing', 'buckets', 'operators', 'mail', 'access', 'cluster']
-const all = ['files', 'finding', 'previews', 'office', 'looks', 'many', 'rewind', 'uploads', 'people', 'sharing', 'comments', 'buckets', 'operators', 'access', 'cluster']
-const all = ['files', 'finding', 'previews', 'office', 'looks', 'many', 'rewind', 'giving', 'uploads', 'people', 'sharing', 'buckets', 'operators', 'access', 'cluster']
+const all = ['files', 'finding', 'previews', 'office', 'looks', 'many', 'rewind', 'uploads', 'people', 'factors', 'sharing', 'teams', 'comments', 'giving', 'buckets', 'operators', 'directory', 'mail', 'access', 'cluster']
 const named = process.argv.slice(2)
 const suites = (named.length > 0 ? named : all).map((name) => join(here, `${name}.test.mjs`))
 const environment = { ...process.env, ONGGI_BROWSER: browser, ONGGI_BROWSER_MODULES: room }

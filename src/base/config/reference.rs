@@ -48,7 +48,7 @@ pub fn markdown() -> String {
     page
 }
 
-fn sections() -> [(&'static str, &'static str); 17] {
+fn sections() -> [(&'static str, &'static str); 18] {
     fn of<S: Section>() -> (&'static str, &'static str) {
         (S::NAME, S::ABOUT)
     }

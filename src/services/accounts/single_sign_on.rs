@@ -210,9 +210,8 @@ impl SingleSignOn {
         if self.wants_groups(&claims) || claims.get(&config.user_claim).is_null() {
             claims = self.with_user_info(claims, &issued).await?;
         }
-        let user = self.vouch(&claims, self.admit(&claims)?, issued.refresh, fresh::unix_ms()).await?;
-        self.follow_groups(user.id, &claims).await?;
         let user = self.vouch(&claims, self.admit(&claims)?, issued.refresh.clone(), fresh::unix_ms()).await?;
+        self.follow_groups(user.id, &claims).await?;
         self.follow_address(user.id, claims, &issued).await;
         Ok((user, pending.next))
     }

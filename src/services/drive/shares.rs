@@ -8,8 +8,8 @@ mod link_access;
 mod link_token;
 mod links;
 mod members;
-mod teams;
 mod notices;
+mod teams;
 
 use std::net::IpAddr;
 use std::time::Duration;

@@ -59,7 +59,6 @@
       {#await import('./pages/Shared.svelte') then { default: Shared }}<Shared />{:catch error}{@render failed(error)}{/await}
     {:else if route.page === 'devices'}
       {#await managing(import('./pages/Devices.svelte')) then { default: Devices }}<Devices {user} />{:catch error}{@render failed(error)}{/await}
-      {#await managing(import('./pages/Devices.svelte')) then { default: Devices }}<Devices />{:catch error}{@render failed(error)}{/await}
     {:else if (route.page === 'server' || route.page === 'overview') && !admin}
       <Page title={t('nav_server')}><p role="alert">{t('server_denied')}</p></Page>
     {:else if route.page === 'overview'}

@@ -65,7 +65,6 @@ pub(crate) fn admit(
         return Ok(Admitted { change: change.clone(), folder: None });
     }
     let folder = SharedFolder::open(view, tree.space, folder, holder)?.ok_or(Refusal::NotAMember)?;
-    let folder = SharedFolder::open(view, tree.space, folder, user)?.ok_or(Refusal::NotAMember)?;
     if let TreeChange::Comment { file, change: comment } = change {
         comments::admit(tree, &folder, *file, comment)?;
         return Ok(Admitted { change: change.clone(), folder: Some(folder) });

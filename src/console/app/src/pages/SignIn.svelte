@@ -60,6 +60,7 @@
       <Field label={t('signin_password')} name="password" type="password" autocomplete="current-password" required bind:value={password} />
       <p class="problem" role="alert">{problem}</p>
       <Button type="submit" weight="main" disabled={busy}>{busy ? t('signin_busy') : t('signin_submit')}</Button>
+      {#await sendsMail then isOffered}{#if isOffered}<p class="hint"><a href="/mail">{t('signin_forgotten')}</a></p>{/if}{/await}
       {#await provider then name}
         {#if name}
           <Button onclick={leaveForProvider}>{t('signin_provider', { name })}</Button>
@@ -69,20 +70,6 @@
       {/await}
     </form>
   {/if}
-    </header>
-    <Field label={t('signin_user')} name="username" autocomplete="username" autocapitalize="none" spellcheck="false" required bind:value={user} />
-    <Field label={t('signin_password')} name="password" type="password" autocomplete="current-password" required bind:value={password} />
-    <p class="problem" role="alert">{problem}</p>
-    <Button type="submit" weight="main" disabled={busy}>{busy ? t('signin_busy') : t('signin_submit')}</Button>
-    {#await sendsMail then isOffered}{#if isOffered}<p class="hint"><a href="/mail">{t('signin_forgotten')}</a></p>{/if}{/await}
-    {#await provider then name}
-      {#if name}
-        <Button onclick={leaveForProvider}>{t('signin_provider', { name })}</Button>
-      {:else}
-        <p class="hint">{t('signin_hint')}</p>
-      {/if}
-    {/await}
-  </form>
 </main>
 
 <style>
