@@ -20,6 +20,7 @@ use onggi_cluster::id::{HostId, NodeId};
 use onggi_cluster::metadata::master_keys::MasterKeys;
 use onggi_cluster::metadata::membership::{NodeState, NodeUpdate};
 use onggi_cluster::peer::LocalNodes;
+use onggi_cluster::recovery::DiskReport;
 use onggi_drive::router::DriveOptions;
 use onggi_gateway::tls::AuthorityFiles;
 use onggi_storage_engine::EngineOptions;
@@ -95,7 +96,7 @@ pub struct Host {
     directories: Arc<Directories>,
     /// The nodes from which the others are taking over.
     closed: Arc<RwLock<BTreeSet<NodeId>>>,
-    outdated: Arc<Outdated>,
+    outdated: Arc<RwLock<Outdated>>,
 }
 
 impl Host {
@@ -107,7 +108,7 @@ impl Host {
         late: &mut Vec<LateDisk>,
     ) -> Result<(Self, Vec<StartingNode>)> {
         let (closed, outdated) = Default::default();
-        let mut host = Self { parts: Arc::new(parts), directories: Arc::new(directories), closed, outdated };
+        let host = Self { parts: Arc::new(parts), directories: Arc::new(directories), closed, outdated };
         for (data_dir, why) in &host.directories.failed {
             host.leave_out(data_dir, why.clone());
         }
@@ -132,7 +133,9 @@ impl Host {
         let mut answering = directories.members.clone();
         for disk in late.iter() {
             answering.retain(|data_dir| *data_dir != disk.data_dir);
-            host.report_idle(&disk.data_dir, late_disks::WHY.to_owned());
+            if failures.iter().all(|(data_dir, _)| *data_dir != disk.data_dir) {
+                host.report_idle(&disk.data_dir, late_disks::WHY.to_owned());
+            }
         }
         let key = master_key::load(&answering, &opened)?;
         let _first = host.parts.key.set(key);
@@ -170,7 +173,7 @@ impl Host {
 
     /// Lets the disks that could be opened go on without the others, where that is due. Returns those that must stay closed.
     async fn take_over(
-        &mut self,
+        &self,
         opened: &[OpenDisk],
         failures: &[(PathBuf, anyhow::Error)],
         has_late_disks: bool,
@@ -182,7 +185,7 @@ impl Host {
         };
         let (witness, reports) =
             (Witness::of(first.engine.disk().identity().cluster, host), takeover::reports(opened).await);
-        self.outdated = Arc::new(Outdated::of(&reports));
+        self.compare_logs(reports.clone());
         // Another process might take over with a disk that it holds.
         let may_return = |why: String| healer::cures(&why) || why.contains("another process");
         if !has_late_disks && !failures.iter().any(|(_, error)| may_return(format!("{error:#}"))) {
@@ -194,6 +197,11 @@ impl Host {
             }
         }
         takeover::carry_out(opened, reports, declared_lost, &witness).await
+    }
+
+    /// Finds the disks that have missed a takeover, so that they begin none before they have caught up.
+    pub fn compare_logs(&self, reports: Vec<DiskReport>) {
+        self.outdated.write().add(reports);
     }
 
     /// Returns when a node can serve requests, and the others can, too, or take too long. They start concurrently,
@@ -424,7 +432,8 @@ impl Host {
     /// Returns the working nodes that have everything that they have confirmed, and have missed no takeover.
     fn up_to_date(&self) -> Vec<Arc<LocalNode>> {
         let mut nodes = self.parts.roster.in_use();
-        nodes.retain(|node| node.failure().is_none() && !node.is_catching_up() && self.outdated.has_caught_up(node));
+        let outdated = self.outdated.read();
+        nodes.retain(|node| node.failure().is_none() && !node.is_catching_up() && outdated.has_caught_up(node));
         nodes
     }
 

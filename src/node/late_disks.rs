@@ -1,5 +1,5 @@
 //! Lets the process start without a disk that hangs, and takes the disk in when it answers (docs/internals/storage.md).
-//! Owns: how long a start waits for a disk. One that is only slow to open is treated the same.
+//! Owns: how long a start waits for a disk.
 //! Invariant: a late disk is never taken for lost, so no takeover begins or goes on without it. The start goes on only
 //! with most of the disks, which include one of any half that has gone on alone.
 
@@ -20,8 +20,9 @@ use crate::host::{Host, HostParts};
 use crate::local_node::OpenDisk;
 use crate::{database, first_start, small_files, takeover};
 
-/// How long a step of the start waits for the remaining disks after another disk has ended it.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// How long a step of the start waits for the remaining disks after another disk has ended it. A late disk raises the
+/// alarm of a failed one, so it gets as long as a write does before its disk fails.
+const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Why a late disk is not in use.
 pub const WHY: &str = "it does not answer yet, and will be used when it does: check the disk and its cable";
@@ -56,8 +57,10 @@ pub async fn classify(
         let answering: Vec<PathBuf> = ended.iter().map(|(data_dir, ())| data_dir.clone()).collect();
         directories::classify(&answering, replaced)
     };
-    let is_enough =
-        |ended: &[(PathBuf, ())]| classified(ended).is_ok_and(|found| suffice(&found.members, &found, given.len()));
+    // If the replaced disk is the late one, the others do not know yet that it is declared lost.
+    let is_enough = |ended: &[(PathBuf, ())]| {
+        replaced.is_empty() && classified(ended).is_ok_and(|found| suffice(&found.members, &found, given.len()))
+    };
     let (ended, pending) = gather(directories::absolute(given)?.into_iter().map(read).collect(), is_enough).await?;
     let late = pending.into_iter().map(|(data_dir, task)| LateDisk { data_dir, awaited: Awaited::Files(task) });
     Ok((classified(&ended)?, late.collect()))
@@ -159,17 +162,21 @@ async fn take_in(host: &Host, data_dir: &Path, awaited: Awaited) -> Result<()> {
         !is_restarting && !takeover::is_noted_on(data_dir),
         "a takeover is under way: restart the process to use it"
     );
+    if let Some(report) = takeover::report(&disk).await {
+        host.compare_logs(vec![report]);
+    }
     host.take_in(disk).await
 }
 
 /// Fails if the directory is not a disk of this host, or a copy of one that is in use.
 async fn open_member(host: &Host, data_dir: &Path) -> Result<OpenDisk> {
+    // First, because the disk may be unmounted meanwhile, and an empty directory would found a cluster.
+    while !database::is_released(data_dir).await {}
     let mut data_dirs = host.data_dirs()?;
     data_dirs.push(data_dir.to_owned());
     let found = spawn_blocking(move || directories::classify(&data_dirs, &[])).await??;
     let is_member = found.members.iter().any(|member| member == data_dir);
     ensure!(is_member, "it answers, but is empty or cannot be read: restart the process to use it");
-    while !database::is_released(data_dir).await {}
     OpenDisk::open(host.parts(), data_dir).await
 }
 

@@ -64,13 +64,16 @@ pub fn note<'a>(survivors: impl Iterator<Item = &'a Path>, lost: &BTreeSet<NodeI
 /// Reads the groups on the disks of a host that has several. Call it before the groups are opened.
 pub async fn reports(disks: &[OpenDisk]) -> Vec<DiskReport> {
     let mut reports = Vec::new();
-    for (node, disk) in disks.iter().filter_map(|disk| Some((node_of(disk)?, disk))) {
-        match DiskReport::read(&disk.engine, node).await {
-            Ok(report) => reports.push(report),
-            Err(error) => tracing::warn!(node = node.0, %error, "cannot read the groups on the disk"),
-        }
+    for disk in disks {
+        reports.extend(report(disk).await);
     }
     reports
+}
+
+pub async fn report(disk: &OpenDisk) -> Option<DiskReport> {
+    let node = node_of(disk)?;
+    let read = DiskReport::read(&disk.engine, node).await;
+    read.inspect_err(|error| tracing::warn!(node = node.0, %error, "cannot read the groups on the disk")).ok()
 }
 
 /// Notes the loss of disks that are `missing` at a start, if the others have to take over, and were up to date.
@@ -98,16 +101,22 @@ pub fn note_missing(
 
 /// The disks that returned after the others had gone on alone. Their old logs still give them a vote.
 #[derive(Default)]
-pub struct Outdated(BTreeMap<u64, BTreeMap<u32, u64>>);
+pub struct Outdated {
+    /// Of each disk, from before its groups were opened.
+    reports: Vec<DiskReport>,
+    ends: BTreeMap<u64, BTreeMap<u32, u64>>,
+}
 
 impl Outdated {
-    pub fn of(reports: &[DiskReport]) -> Self {
-        Self(recovery::outdated(reports))
+    /// A disk that is added later may be outdated, or show that others are.
+    pub fn add(&mut self, reports: Vec<DiskReport>) {
+        self.reports.extend(reports);
+        self.ends = recovery::outdated(&self.reports);
     }
 
     /// Returns whether the node has caught up, or has never been outdated.
     pub fn has_caught_up(&self, node: &LocalNode) -> bool {
-        let Some(ends) = self.0.get(&node.number().0) else { return true };
+        let Some(ends) = self.ends.get(&node.number().0) else { return true };
         node.has_all_groups()
             && node.cluster.status().groups.iter().all(|group| group.applied_index >= ends.get(&group.group.0).copied())
     }
