@@ -4,20 +4,31 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{LocalBoxFuture, join_all};
 use onggi_cluster::peer::LocalNodes;
 use onggi_storage_engine::env::{spawn, spawn_blocking};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use crate::host::Host;
 use crate::local_node::LocalNode;
+use crate::options;
 use crate::roster::Roster;
 
-/// A disk hangs if a write has waited so long.
+/// A disk is left open if a write has waited so long, because the process may soon be killed. It may only be slow.
 const WRITE_WAIT_MAX: Duration = Duration::from_secs(5);
 /// How much longer than the first one a disk may take. RocksDB's flushes are not among the writes that are timed.
 const LAG_MAX: Duration = Duration::from_secs(30);
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Call it before any node stops: the writes need a majority of the disks. Boxed, so that this crate compiles them.
+#[inline(never)]
+pub fn deliver_access_logs(host: &Host) -> LocalBoxFuture<'_, ()> {
+    Box::pin(async move {
+        let (nodes, region) = (host.roster().in_use(), options::s3(&host.parts().config).region);
+        join_all(nodes.iter().map(|node| node.services.access_logs.deliver_all(&region))).await;
+    })
+}
 
 pub async fn stop_all(roster: &Roster, nodes: &LocalNodes) {
     let one_is_closed = CancellationToken::new();
@@ -43,12 +54,18 @@ async fn stop(node: Arc<LocalNode>, nodes: LocalNodes, one_is_closed: &Cancellat
         while poison.write_wait() < WRITE_WAIT_MAX && Instant::now() < end {
             sleep(LOOK_INTERVAL).await;
         }
+        Instant::now() >= end
     };
     tokio::select! {
         biased;
         _ = stopped => one_is_closed.cancel(),
-        () = hangs => {
-            tracing::warn!(disk = %node.data_dir.display(), "a disk does not answer, and is not closed");
+        is_certain = hangs => {
+            let disk = node.data_dir.display();
+            if is_certain {
+                tracing::warn!(%disk, "a disk does not answer, and is not closed");
+            } else {
+                tracing::info!(%disk, "a slow disk is not closed; the next start recovers it");
+            }
             return None;
         }
     }

@@ -452,6 +452,7 @@ impl Node {
         drop(self.s3_socket);
         self.s3.stop().await;
         self.web.stop().await;
+        closing::deliver_access_logs(&self.host).await;
         self.host.stop().await;
         self.peers.stop().await;
         tracing::info!("stopped");

@@ -91,7 +91,12 @@ impl AccessLogService {
         while stop.run_until_cancelled(tokio::time::sleep(CHECK_INTERVAL)).await.is_some() {
             self.deliver(&region, delay).await;
         }
-        if tokio::time::timeout(LAST_DELIVERY_MAX, self.deliver(&region, Duration::ZERO)).await.is_err() {
+        self.deliver_all(&region).await;
+    }
+
+    /// Delivers all records, before a stop.
+    pub async fn deliver_all(&self, region: &str) {
+        if tokio::time::timeout(LAST_DELIVERY_MAX, self.deliver(region, Duration::ZERO)).await.is_err() {
             tracing::warn!("access logs of buckets were not delivered before the stop, and are lost");
         }
     }

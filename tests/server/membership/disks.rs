@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use aws_sdk_s3::Client;
 use aws_sdk_s3::primitives::ByteStream;
+use aws_sdk_s3::types::{BucketLoggingStatus, LoggingEnabled};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -517,4 +518,25 @@ async fn a_disk_that_is_full_takes_no_objects_from_others_either() {
         }
     }
     second.s3_client().delete_object().bucket("bucket").key("key").send().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stop_delivers_access_logs_before_the_disks_lose_their_majority() {
+    let directory = TempDir::new().unwrap();
+    let place = Place::new(&directory, &["a", "b"]);
+    let node = place.start();
+    wait_until_safe(&node);
+    let client = patient(&node.s3_client());
+    for name in ["photos", "logs"] {
+        client.create_bucket().bucket(name).send().await.unwrap();
+    }
+    let enabled = LoggingEnabled::builder().target_bucket("logs").target_prefix("p/").build().unwrap();
+    let status = BucketLoggingStatus::builder().logging_enabled(enabled).build();
+    client.put_bucket_logging().bucket("photos").bucket_logging_status(status).send().await.unwrap();
+    client.put_object().bucket("photos").key("a").send().await.unwrap();
+    assert!(node.terminate().success());
+
+    let node = place.start();
+    let listed = patient(&node.s3_client()).list_objects_v2().bucket("logs").send().await.unwrap();
+    assert!(!listed.contents().is_empty());
 }
