@@ -14,8 +14,9 @@ use crate::outcome::{Outcome, Refusal};
 use crate::tree::{EntryName, Totals};
 use crate::view::{MetadataView, record};
 
+/// At either limit, the oldest transfer that has ended makes room for a new one.
 const TRANSFERS_MAX: usize = 10_000;
-/// Transfers from one drive. The oldest one that has ended makes room for a new one.
+/// Transfers from one drive.
 const OF_ONE_MAX: usize = 20;
 
 #[derive(Clone, Debug, PartialEq, Field, Record)]
@@ -169,9 +170,10 @@ fn make_room(draft: &mut Draft<'_>, new: &TransferRecord) -> Decision<()> {
     if all.iter().any(|old| old.id == new.id || is_rival(old)) {
         return Err(Refusal::TransferExists.into());
     }
-    let of_one: Vec<&TransferRecord> = all.iter().filter(|old| old.from == new.from).collect();
-    if of_one.len() >= OF_ONE_MAX || all.len() >= TRANSFERS_MAX {
-        let oldest = of_one.iter().find(|old| old.state.has_ended()).ok_or(Refusal::TooManyTransfers)?;
+    let is_own_limit = all.iter().filter(|old| old.from == new.from).count() >= OF_ONE_MAX;
+    if is_own_limit || all.len() >= TRANSFERS_MAX {
+        let oldest = all.iter().find(|old| old.state.has_ended() && (!is_own_limit || old.from == new.from));
+        let oldest = oldest.ok_or(Refusal::TooManyTransfers)?;
         draft.delete(SystemSpace.transfer(oldest.id));
     }
     Ok(())
