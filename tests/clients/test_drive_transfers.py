@@ -78,7 +78,7 @@ def history(person, path):
 
 
 def test_history_links_and_members_go_along(binary, server, people):
-    ana, ben, eve = people("ana", "ben", "eve")
+    ana, ben, eve, tom = people("ana", "ben", "eve", "tom")
     first = ana.put("/plans/sub/a.txt", b"first").json()
     large = os.urandom(5 * MIB)
     ana.put("/plans/sub/a.txt", large)
@@ -89,6 +89,12 @@ def test_history_links_and_members_go_along(binary, server, people):
     assert visit(ana, link, cookies=cookies).content == large
     for user in ["ben", "eve"]:
         ana.post("/members/set", path="/plans/sub", user=user, role="editor")
+    for team in ["crew", "former"]:
+        administer(binary, server, "team", "create", team)
+        ana.post("/members/set_team", path="/plans", team=team, role="viewer")
+    administer(binary, server, "team", "add", "crew", "tom")
+    administer(binary, server, "team", "delete", "former")
+    ana.post("/files/comments/add", path="/plans/sub/a.txt", text="signed today")
     before = history(ana, "/plans/sub/a.txt")
 
     for path, user, status in [("/plans/sub/a.txt", "ben", 409), ("/plans", "ana", 400), ("/plans", "nobody", 404), ("/", "ben", 400)]:
@@ -109,6 +115,9 @@ def test_history_links_and_members_go_along(binary, server, people):
     assert ben.get("/plans/sub/a.txt", rev=ben.post("/files/list_revisions", path="/plans/sub/a.txt")["entries"][1]["rev"]).content == b"first"
     assert [member["user"] for member in ben.post("/members/list", path="/plans/sub")["members"]] == ["eve"]
     assert [(folder["owner"], folder["role"]) for folder in eve.post("/shared/list")["folders"]] == [("ben", "editor")]
+    assert [(folder["owner"], folder["team"]) for folder in tom.post("/shared/list")["folders"]] == [("ben", "crew")]
+    [comment] = ben.post("/files/comments/list", path="/plans/sub/a.txt")["comments"]
+    assert (comment["author"], comment["text"]) == ("ana", "signed today")
     assert [item["path"] for item in ana.post("/files/list_trash", limit=9)["items"]] == ["/plans"]
     assert ana.post("/links/list", limit=9)["links"] == []
     ana.done |= ben.done

@@ -373,7 +373,7 @@ static TABLE: &[Row] = &[
     row("the storage class", 64, &["ReplicationRule.storage_class"]),
     // The folded form of a name may be longer than the name.
     row("the name", 4 * ENTRY_NAME_BYTES, &["EntryName.name", "EntryName.key", "ComparisonRecord.after"]),
-    row("the comment", characters(COMMENT_CHARACTERS), &["PostComment.text", "EditComment.text"]),
+    row("the comment", characters(COMMENT_CHARACTERS), &["PostComment.text", "EditComment.text", "CommentRecord.text"]),
     row("the label", characters(REVISION_LABEL_CHARACTERS), &["MarkRevision.label", "RevisionRecord.label"]),
     // For a member of a shared folder, it includes the user name.
     row(

@@ -205,7 +205,8 @@ impl TreeRecords {
             assert!(self.places.contains_key(entry), "a settled twin of an entry that is gone");
         }
         for folder in &self.shared {
-            assert!(self.places.contains_key(folder), "members of a folder that is gone");
+            let is_arriving = self.copies.get(folder).is_some_and(|copy| copy.arrival.is_some());
+            assert!(is_arriving || self.places.contains_key(folder), "members of a folder that is gone");
         }
         for (entry, seq) in &self.stood {
             assert!(self.places.contains_key(entry), "a former place of an entry that is gone");

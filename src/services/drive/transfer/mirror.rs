@@ -2,14 +2,18 @@
 //! Owns: finding what differs, and storing the bytes again, because trees of different owners share none.
 //! Invariant: after a pass, only what has changed since the pass began can differ.
 
+use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt, stream};
-use onggi_cluster::id::EntryId;
+use onggi_cluster::id::{EntryId, UserId};
+use onggi_cluster::metadata::account;
+use onggi_cluster::metadata::account::team::TeamChange;
 use onggi_cluster::metadata::key::TreeSpace;
 use onggi_cluster::metadata::limits::MEDIA_TYPE_BYTES;
 use onggi_cluster::metadata::object::Content;
 use onggi_cluster::metadata::object::command::NewContent;
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
+use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::tree::transfer::attachment::{self, Attachment};
 use onggi_cluster::metadata::tree::transfer::{ArrivingEntry, TransferStep, names_below};
 use onggi_cluster::metadata::tree::{self, EntryRecord, LinkRecord, PlaceRecord, RevisionRecord};
@@ -209,17 +213,33 @@ impl Mirror {
             // An owner is no member of their own folder.
             let owner = self.to.user();
             attachments.retain(|(_, attached)| !matches!(attached, Attachment::Member { user, .. } if *user == owner));
+            let mut notes = Vec::new();
             for (entry, attached) in &attachments {
                 if let Attachment::Member { user, .. } = attached {
-                    let note = OwnerChange::NoteShared { by: owner, folder: *entry };
-                    self.to.drive.metadata.commit(user.owner_key(), note).await?;
+                    notes.push(self.note(*user, *entry));
                 }
             }
+            try_join_all(notes).await?;
             if !attachments.is_empty() {
                 self.to.step(TransferStep::Attach { copy: self.copy, attachments }).await?;
             }
             let Some(next) = next else { return Ok(()) };
             from = next;
+        }
+    }
+
+    /// Tells a member, which is a user or a team, where an entry will be. A deleted one gets no note.
+    async fn note(&self, member: UserId, folder: EntryId) -> Result<()> {
+        let (metadata, by) = (&self.to.drive.metadata, self.to.user());
+        let user = metadata.read_system(move |view| account::query::user(view, member)).await?;
+        let noted = if user.is_some() {
+            metadata.commit(member.owner_key(), OwnerChange::NoteShared { by, folder })
+        } else {
+            metadata.commit_system(SystemChange::ChangeTeam(TeamChange::NoteShare { team: member, by, folder }))
+        };
+        match noted.await {
+            Ok(_) | Err(Error::Refused(Refusal::NoSuchTeam)) => Ok(()),
+            Err(error) => Err(error),
         }
     }
 

@@ -14,6 +14,7 @@ use crate::tree::apply::purge::Removal;
 use crate::tree::apply::save;
 use crate::tree::apply::trash::{free_name, free_place, root_exists, whole};
 use crate::tree::command::{At, AutoRename, CopiedEntry};
+use crate::tree::dav;
 use crate::tree::query::{self, DEPTH_MAX};
 use crate::tree::{
     CopyRecord, EntryKind, EntryName, EntryRecord, FileRecord, FolderRecord, FormerPlace, OpenFolder, PathSize,
@@ -296,6 +297,11 @@ pub(crate) fn drop_copy(tree: &mut TreeDraft<'_, '_>, id: EntryId, limit: u32) -
     if is_empty {
         tree.bucket.draft.delete(tree.space.copy(id));
         tree.bucket.draft.delete_if_present(tree.space.path_bound(id))?;
+        // Only a transfer attaches anything to the top of a hidden copy.
+        if copy.arrival.is_some() {
+            tree.forget_members(id)?;
+            dav::forget(tree, id)?;
+        }
     } else {
         let copy = CopyRecord { open: Vec::new(), reserved: 0, purging: true, ..copy };
         tree.bucket.draft.put(tree.space.copy(id), &copy);

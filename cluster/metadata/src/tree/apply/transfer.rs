@@ -42,7 +42,7 @@ pub(super) fn step(tree: &mut TreeDraft<'_, '_>, run: TransferRun, step: &Transf
         TransferStep::Attach { copy, attachments } => in_copy(tree, run, *copy, |tree, copy| {
             for (entry, attached) in attachments {
                 check_inside(tree, copy.folder.id, *entry)?;
-                attachment::attach(tree, *entry, attached);
+                attachment::attach(tree, *entry, attached)?;
             }
             Ok(Outcome::Done)
         }),

@@ -9,6 +9,7 @@ use crate::key::{TreeKey, TreeSpace};
 use crate::tree::MemberRecord;
 use crate::tree::apply::draft::TreeDraft;
 use crate::tree::command::TreeChange;
+use crate::tree::comments::{self, CommentRecord};
 use crate::tree::dav::{DavProperty, DavRecord};
 use crate::tree::query::list::tree_key;
 use crate::view::{Cursor, KeyRange, MetadataView};
@@ -19,6 +20,8 @@ pub enum Attachment {
     Member { user: UserId, member: MemberRecord },
     #[tag(2)]
     Properties(Vec<DavProperty>),
+    #[tag(3)]
+    Comment(CommentRecord),
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -35,6 +38,7 @@ pub fn attachments(view: &dyn MetadataView, space: TreeSpace, from: &[u8], limit
     let tables = [
         KeyRange { from: space.members_of(first).from, to: space.members_of(last).to },
         KeyRange { from: space.dav(first), to: space.dav(last) },
+        KeyRange { from: space.comments_of(first).from, to: space.comments_of(last).to },
     ];
     let mut page = AttachmentPage::default();
     for table in tables {
@@ -57,26 +61,29 @@ fn of_row(key: TreeKey, value: &[u8]) -> Result<Option<(EntryId, Attachment)>> {
             Some((folder, Attachment::Member { user, member: MemberRecord::from_bytes(value)? }))
         }
         TreeKey::Dav(entry) => Some((entry, Attachment::Properties(DavRecord::from_bytes(value)?.properties))),
+        TreeKey::Comment { file, .. } => Some((file, Attachment::Comment(CommentRecord::from_bytes(value)?))),
         _ => None,
     })
 }
 
 /// Stores an attachment in the target's tree. Repeating it must change nothing.
-pub(crate) fn attach(tree: &mut TreeDraft<'_, '_>, entry: EntryId, attachment: &Attachment) {
+pub(crate) fn attach(tree: &mut TreeDraft<'_, '_>, entry: EntryId, attachment: &Attachment) -> Result<()> {
     match attachment {
         Attachment::Member { user, member } => tree.bucket.draft.put(tree.space.member(entry, *user), member),
         Attachment::Properties(properties) => {
             let record = DavRecord { step: 1, properties: properties.clone(), locks: Vec::new() };
             tree.bucket.draft.put(tree.space.dav(entry), &record);
         }
+        Attachment::Comment(comment) => comments::store(tree, entry, comment)?,
     }
+    Ok(())
 }
 
 /// Returns the entry whose attachments a change writes, so that a seal can refuse the change.
 pub(crate) fn written_by(change: &TreeChange) -> Option<EntryId> {
     match change {
         TreeChange::SetMember { folder, .. } | TreeChange::RemoveMember { folder, .. } => Some(*folder),
-        TreeChange::SetDav { entry, .. } => Some(*entry),
+        TreeChange::SetDav { entry, .. } | TreeChange::Comment { file: entry, .. } => Some(*entry),
         _ => None,
     }
 }

@@ -1,6 +1,9 @@
 //! Tests of the steps of a transfer. One tree is both the source and the target, which the steps do not notice.
 
 use super::*;
+use crate::tree::comments::CommentChange;
+use crate::tree::dav::{DavProperty, DavRecord};
+use crate::tree::transfer::attachment::{Attachment, attachments};
 use crate::tree::transfer::{ArrivingEntry, TransferRun, TransferStep};
 use crate::tree::{LinkRecord, MemberRole, Totals};
 
@@ -20,6 +23,21 @@ fn place(parent: EntryId, text: &str) -> ArrivingEntry {
     ArrivingEntry { parent, name: name(text), created_ms: 5 }
 }
 
+fn comment(file: EntryId, token: u8) -> TreeChange {
+    TreeChange::Comment { file, change: CommentChange::PostComment { token: [token; 16], text: "fine".to_owned() } }
+}
+
+/// Reads them one by one, so that a page ends in each table.
+fn all_attachments(bed: &Bed) -> Vec<(EntryId, Attachment)> {
+    let (mut all, mut next) = (Vec::new(), Some(Vec::<u8>::new()));
+    while let Some(from) = next {
+        let page = attachments(&bed.group.records, space(), &from, 1).unwrap();
+        all.extend(page.attachments);
+        next = page.next;
+    }
+    all
+}
+
 #[test]
 fn a_seal_refuses_every_change_in_the_folder_and_no_other() {
     let mut bed = bed();
@@ -28,6 +46,8 @@ fn a_seal_refuses_every_change_in_the_folder_and_no_other() {
     let label = TreeChange::MarkRevision { entry, rev, keep: Some(true), label: None };
     let link = LinkRecord { entry, expires_ms: None, ..<LinkRecord as crate::field::Sample>::samples().remove(0) };
     bed.change(TreeChange::CreateLink { link: link.clone() });
+    let team = UserId(8);
+    bed.change(TreeChange::SetMember { folder, user: team, role: MemberRole::Editor });
 
     assert_eq!(step(&mut bed, 2, TransferStep::Depart { folder }), Outcome::Done);
     let seen = bed.find("top/given/a").unwrap().record.changed_seq;
@@ -39,6 +59,7 @@ fn a_seal_refuses_every_change_in_the_folder_and_no_other() {
 
     let changes = [
         label,
+        comment(entry, 1),
         TreeChange::CreateFolder { path: path("top/given/b"), rename: None },
         TreeChange::Move { from: At::Entry(entry), to: path("out"), rename: None },
         TreeChange::Trash { at: At::Path(path("top")), expected_rev: None },
@@ -49,11 +70,53 @@ fn a_seal_refuses_every_change_in_the_folder_and_no_other() {
     for change in changes {
         assert_eq!(refusal(&bed.change(change.clone())), Some(&Refusal::FolderSealed), "{change:?}");
     }
+    for change in [comment(entry, 1), TreeChange::CreateFolder { path: path("b"), rename: None }] {
+        let author = Author { user: UserId(7), device: String::new() };
+        let change = OwnerChange::TreeThroughTeam { team, folder, bucket: TREE, author, quota_bytes: None, change };
+        assert_eq!(bed.group.commit(change), Outcome::Refused(Refusal::FolderSealed));
+    }
     assert_eq!(refusal(&bed.put("top/beside", WriteMode::Add, false, 1)), None);
 
     assert_eq!(refusal(&step(&mut bed, 3, TransferStep::Leave { links: vec![link.link] })), None);
     assert_eq!(bed.live().into_keys().collect::<Vec<_>>(), ["top", "top/beside"]);
     assert_eq!(query::link(&bed.group.records, space(), link.link).unwrap(), None);
+    bed.check();
+}
+
+#[test]
+fn attachments_are_stored_once_and_go_with_a_dropped_copy() {
+    let mut bed = bed();
+    let (folder, file) = (bed.entry("top/given"), bed.entry("top/given/a"));
+    let property = DavProperty { namespace: "n".to_owned(), name: "colour".to_owned(), content: "red".to_owned() };
+    let next = DavRecord { step: 1, properties: vec![property], locks: Vec::new() };
+    bed.change(TreeChange::SetMember { folder, user: UserId(2), role: MemberRole::Viewer });
+    bed.change(TreeChange::SetDav { entry: folder, next });
+    bed.change(comment(file, 1));
+    bed.change(comment(file, 2));
+    let originals = all_attachments(&bed);
+    assert_eq!(originals.len(), 4);
+
+    let begun = step(&mut bed, 1, TransferStep::BeginArrival { to: path("new"), rename: None });
+    let Outcome::CopyBegun { copy } = begun else { panic!("{begun:?}") };
+    let revision = bed.find("top/given/a").unwrap().record.file().unwrap().head.clone();
+    let content = bed.content(revision.bytes);
+    step(&mut bed, 1, TransferStep::AddRevision { copy, place: place(copy, "a"), content, revision });
+    let twin = query::occupant(&bed.group.records, space(), copy, "a").unwrap().unwrap();
+    let mut carried = originals.clone();
+    for (entry, _) in &mut carried {
+        *entry = if *entry == folder { copy } else { twin };
+    }
+    for number in [1, 2] {
+        let attach = TransferStep::Attach { copy, attachments: carried.clone() };
+        assert_eq!(step(&mut bed, number, attach), Outcome::Done);
+    }
+    let mut stored = all_attachments(&bed);
+    stored.retain(|one| !originals.contains(one));
+    assert_eq!(stored, carried);
+    bed.check();
+
+    assert_eq!(bed.change(TreeChange::DropCopy { copy, limit: 10 }), Outcome::Purged { more: false });
+    assert_eq!(all_attachments(&bed), originals);
     bed.check();
 }
 
