@@ -3,6 +3,7 @@
 //! Does not own: whom the answers admit (services).
 //! Invariant: a search that fails or is cut short is an error, never a shorter answer.
 
+mod absence;
 mod connection;
 mod entry;
 mod filter;

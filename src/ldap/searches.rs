@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use futures::future::BoxFuture;
+use onggi_base::config::ldap::LdapConfig;
 use onggi_base::outside::quoted;
 
 use crate::entry::{Person, person_attributes};
@@ -13,9 +14,9 @@ const NAME_BYTES_MAX: usize = 256;
 const GROUPS_MAX: usize = 1000;
 /// The groups of so many groups are found by one search.
 const MEMBERS_AT_ONCE: usize = 50;
-const GROUP_NAME: &str = "cn";
+pub const GROUP_NAME: &str = "cn";
 /// Asks for no attributes (RFC 4511 §4.5.1.8).
-const NO_ATTRIBUTES: &str = "1.1";
+pub const NO_ATTRIBUTES: &str = "1.1";
 
 impl Connection {
     /// Takes the name as people type it.
@@ -33,8 +34,7 @@ impl Connection {
     /// Finds a person only as long as the filter of users matches them.
     pub fn by_id<'a>(&'a mut self, id: &'a str) -> BoxFuture<'a, Result<Option<Person>>> {
         Box::pin(async move {
-            let (attribute, digits) = id.split_once(':').unwrap_or_default();
-            let value = hex::decode(digits).map_err(|_| Error::Unusable(format!("`{id}` is not an id")))?;
+            let (attribute, value) = parts_of(id)?;
             let anybody = filter::anybody(self.directory.config().filter_of_users());
             let wanted = format!("(&{}{anybody})", filter::equal(attribute, &value));
             let found = self.only_person(wanted).await?;
@@ -57,11 +57,21 @@ impl Connection {
         found.pop().map(|entry| entry.into_person(config)).transpose()
     }
 
-    /// Returns the names of the person's groups, sorted. Each group is asked about once, so a cycle ends.
+    /// Returns the names of the person's groups, sorted.
     pub fn groups<'a>(&'a mut self, person: &'a Person) -> BoxFuture<'a, Result<Vec<String>>> {
         Box::pin(async move {
             let directory = self.directory.clone();
-            let config = directory.config();
+            self.groups_by(person, directory.config()).await
+        })
+    }
+
+    /// Each group is asked about once, so a cycle ends.
+    pub(crate) fn groups_by<'a>(
+        &'a mut self,
+        person: &'a Person,
+        config: &'a LdapConfig,
+    ) -> BoxFuture<'a, Result<Vec<String>>> {
+        Box::pin(async move {
             let Some(template) = config.filter_of_groups() else { return Ok(Vec::new()) };
             let mut waiting = vec![filter::filled(template, &person.name, &person.dn)];
             if let Some(sid) = &person.primary_group {
@@ -108,4 +118,11 @@ impl Connection {
             Ok(())
         })
     }
+}
+
+/// Returns the attribute and the value of a person's id.
+pub fn parts_of(id: &str) -> Result<(&str, Vec<u8>)> {
+    let (attribute, digits) = id.split_once(':').unwrap_or_default();
+    let value = hex::decode(digits).map_err(|_| Error::Unusable(format!("`{id}` is not an id")))?;
+    Ok((attribute, value))
 }

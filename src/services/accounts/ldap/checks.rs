@@ -2,8 +2,10 @@
 //! Every machine asks by itself and commits only differences, so an idle store writes nothing.
 //! Invariant: a person's `step` is read before the question, so of two machines' answers only one is committed.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::account::person::{self, PersonChange, PersonRecord, Word};
 use onggi_cluster::metadata::outcome::Refusal;
@@ -12,7 +14,7 @@ use onggi_ldap::Connection;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::accounts::ldap::{LdapService, Profile, Verdict, is_current};
+use crate::accounts::ldap::{LdapService, Profile, Verdict, is_current, verdict_of};
 use crate::{Error, Result};
 
 const FIRST_CHECK_AFTER: Duration = Duration::from_secs(10);
@@ -50,23 +52,28 @@ impl LdapService {
     async fn check_all(&self) -> Result<()> {
         let persons = self.metadata.read_system(person::of_directory).await?;
         let mut answers = self.ask_about(persons.clone()).await;
-        let (mut absent, mut enabled) = count(&answers);
-        // A fault that began or ended during the round shows only in some answers.
-        if absent > 0 && !is_doubtful(absent, enabled) {
-            answers = self.ask_about(persons).await;
-            (absent, enabled) = count(&answers);
+        let (absent, enabled) = count(&answers);
+        let mut needs_proof = is_doubtful(absent, enabled);
+        let mut proven = BTreeSet::new();
+        if needs_proof && let Err(error) = self.prove_leaving(&answers, absent <= FEW, &mut proven).await {
+            tracing::warn!(%error, "cannot find out whether the people who are missing have left");
         }
-        let is_doubtful = is_doubtful(absent, enabled);
-        if is_doubtful {
+        // A fault that began or ended during the round shows only in some answers.
+        if (absent > 0 && !needs_proof) || !proven.is_empty() {
+            answers = self.ask_about(persons).await;
+            let (absent, enabled) = count(&answers);
+            needs_proof |= is_doubtful(absent, enabled);
+        }
+        if needs_proof && proven.len() < absent {
             tracing::warn!(
                 absent,
                 enabled,
-                "too many people are missing from the directory or its allowed groups, so they stay in: see `onggi \
-                 admin ldap check`, and disable them by hand if they have left"
+                "too many people are missing from the directory or its allowed groups, so they stay in unless it shows \
+                 that they have left: see `onggi admin ldap check`, and disable them by hand if they have"
             );
         }
         for answer in answers {
-            if is_doubtful && answer.is_absent() {
+            if needs_proof && answer.is_absent() && !proven.contains(&answer.user.id) {
                 continue;
             }
             match self.obey(&answer).await {
@@ -75,6 +82,44 @@ impl LdapService {
             }
         }
         Ok(())
+    }
+
+    /// Adds the absent users whose absence no wrong filter or base explains. Lost permissions look like an empty base or
+    /// group, so emptiness counts only if few are absent.
+    async fn prove_leaving(
+        &self,
+        answers: &[Answer],
+        are_few: bool,
+        proven: &mut BTreeSet<UserId>,
+    ) -> onggi_ldap::Result<()> {
+        let mut connection = self.directory.connect().await?;
+        if !are_few {
+            connection.try_searches().await?;
+        }
+        for answer in answers {
+            if !answer.user.enabled || !answer.is_absent() {
+                continue;
+            }
+            match self.has_left(&mut connection, answer, are_few).await {
+                Ok(true) => {
+                    proven.insert(answer.user.id);
+                }
+                Ok(false) | Err(onggi_ldap::Error::Unusable(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    async fn has_left(&self, connection: &mut Connection, answer: &Answer, are_few: bool) -> onggi_ldap::Result<bool> {
+        let Some(profile) = &answer.profile else {
+            return connection.is_gone(answer.record.directory_id().unwrap_or(""), self.metadata.now_ms()).await;
+        };
+        if !connection.shows_allowed_groups(are_few).await? {
+            return Ok(false);
+        }
+        let groups = connection.groups_by_default(&profile.person).await?;
+        Ok(verdict_of(&groups, self.config()) == Verdict::NotAllowed)
     }
 
     /// Leaves out those about whom there is no answer.
@@ -151,7 +196,7 @@ fn count(answers: &[Answer]) -> (usize, usize) {
     (enabled.clone().filter(|answer| answer.is_absent()).count(), enabled.count())
 }
 
-/// Returns whether so many are absent that the search is more likely wrong than that they have left.
+/// Returns whether so many are absent that the search may well be wrong, so that their leaving needs proof.
 fn is_doubtful(absent: usize, enabled: usize) -> bool {
     absent > 1 && (absent == enabled || absent > FEW.max(enabled / 2))
 }
