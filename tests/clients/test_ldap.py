@@ -21,6 +21,7 @@ from ldap_servers import BASE, PASSWORD, Samba, Slapd
 from server import Server
 from test_iam import code_of
 from test_iam_limits import policy
+from test_mail import Relay
 from test_replication import wait_until
 
 BINARY = Path(os.environ.get("ONGGI_BIN", ""))
@@ -29,13 +30,13 @@ BINARY = Path(os.environ.get("ONGGI_BIN", ""))
 class Company:
     """A server that asks the directory about its people every second."""
 
-    def __init__(self, folder: Path, stack: ExitStack, directory, **settings):
+    def __init__(self, folder: Path, stack: ExitStack, directory, others=(), **settings):
         ldap = {
             "servers": directory.tls_url, "ca": directory.ca, "base": f"ou=people,{BASE}", "group_base": f"ou=groups,{BASE}",
             "bind_dn": Slapd.reader, "bind_password_file": directory.password_file, "allowed_groups": "*", "check_interval": "1s",
         } | settings  # fmt: skip
         (folder / "onggi").mkdir()
-        self.server = Server.start(BINARY, folder / "onggi", tls=True, settings=[f"ldap.{name}={value}" for name, value in ldap.items()])
+        self.server = Server.start(BINARY, folder / "onggi", tls=True, settings=[*others, *(f"ldap.{name}={value}" for name, value in ldap.items())])
         stack.callback(self.server.stop)
         self.ca = str(self.server.endpoint.ca_file)
 
@@ -49,6 +50,9 @@ class Company:
 
     def users(self) -> dict[str, dict]:
         return {user["name"]: user for user in json.loads(self.admin("--json", "user", "list"))["users"]}
+
+    def members(self, team: str) -> list[str]:
+        return [member["user"] for member in json.loads(self.admin("--json", "team", "list", team))["members"] if member["from_group"]]
 
     def wait_for(self, name: str, **state) -> None:
         wait_until(f"{name} has {state}", lambda: state.items() <= self.users()[name].items())
@@ -96,7 +100,8 @@ def slapd(tmp_path, stack):
 def test_the_directory_decides_who_gets_in(tmp_path, stack, slapd):
     ana, ben, _, dan, root = (slapd.hire(name) for name in ["ana", "ben", "cho", "dan", "root"])
     potters = slapd.group("potters", ana)
-    slapd.change(potters, "add", "member", slapd.group("staff", potters, ben, dan, root))
+    staff = slapd.group("staff", potters, ben, dan, root)
+    slapd.change(potters, "add", "member", staff)
     ops = slapd.add(f"cn=ops,ou=groups,{BASE}", objectClass="posixGroup", gidNumber=7, memberUid=["ben", "potters"])
     # The first server takes connections, and never answers.
     silent = f"ldap://127.0.0.1:{stack.enter_context(socket.create_server(('127.0.0.1', 0))).getsockname()[1]}"
@@ -107,8 +112,8 @@ def test_the_directory_decides_who_gets_in(tmp_path, stack, slapd):
 
     assert [company.sign_in(name).status_code for name in ["ANA", "ben"]] == [200, 200]
     assert [company.users()[name]["admin"] for name in ["ana", "ben"]] == [False, True]
-    teams = company.admin("team", "list")
-    assert "potters" in teams and "staff" not in teams
+    assert [team["name"] for team in json.loads(company.admin("--json", "team", "list"))["teams"]] == ["potters"]
+    assert company.members("potters") == ["ana", "ben"], "ben is in it through staff"
     for name, password in [("ana", "wrong"), ("ana", ""), ("ana", "\0"), ("an*", PASSWORD), ("x)(uid=ana", PASSWORD), (ana, PASSWORD)]:
         assert company.sign_in(name, password).status_code == 401, (name, password)
     assert company.sign_in("cho").status_code == company.assume("cho") == 403
@@ -124,7 +129,9 @@ def test_the_directory_decides_who_gets_in(tmp_path, stack, slapd):
     with pytest.raises(Exception, match="AccessDenied"):
         company.minio("ana", policy=policy({"Effect": "Allow", "Action": "s3:GetObject", "Resource": "*"})).remove_bucket(bucket_name="of-ana")
     slapd.change(ops, "delete", "memberUid", "ben")
+    slapd.change(potters, "delete", "member", staff)
     company.wait_for("ben", admin=False)
+    wait_until("ben has left the team", lambda: company.members("potters") == ["ana"])
     slapd.change(ana, "replace", "uid", "anna")
     assert [company.sign_in(name).status_code for name in ["anna", "ana"]] == [200, 200] and "anna" not in company.users()
 
@@ -181,6 +188,65 @@ def test_who_leaves_is_locked_out_but_a_fault_locks_nobody_out(tmp_path, stack, 
     slapd.change(staff, "delete", "member", cho)
     company.wait_for("cho", enabled=False)
     assert enabled() == [True, False, False]
+
+
+def test_when_everybody_is_missing_only_those_who_have_left_are_locked_out(tmp_path, stack, slapd):
+    names = ["ana", "ben", "cho", "dan"]
+    ana, ben, cho, dan = (slapd.hire(name) for name in names)
+    staff, people = slapd.group("staff", ana, ben, cho, dan), f"ou=people,{BASE}"
+    company = Company(tmp_path, stack, slapd, allowed_groups="staff")
+    assert [company.sign_in(name).status_code for name in names] == [200] * 4
+
+    def staying() -> list[str]:
+        company.wait_for_log("too many people are missing")
+        return [name for name in names if company.users()[name]["enabled"]]
+
+    # The base is wrong now: it is there, but the people are elsewhere.
+    slapd.tool("ldapmodrdn", "-r", people, "ou=moved")
+    slapd.add(people, objectClass="organizationalUnit")
+    assert staying() == names
+    slapd.tool("ldapdelete", ana.replace("ou=people", "ou=moved"))
+    slapd.change(ben.replace("ou=people", "ou=moved"), "add", "pwdAccountLockedTime", "000001010000Z")
+    company.wait_for("ana", enabled=False)
+    company.wait_for("ben", enabled=False)
+    assert staying() == ["cho", "dan"]
+
+    slapd.tool("ldapdelete", people)
+    slapd.tool("ldapmodrdn", "-r", f"ou=moved,{BASE}", "ou=people")
+    # The last two leave the group in one step.
+    slapd.change(staff, "replace", "member", slapd.admin)
+    company.wait_for("cho", enabled=False)
+    company.wait_for("dan", enabled=False)
+
+
+def test_mail_and_second_factors(tmp_path, stack, slapd):
+    ana, _, _ = (slapd.hire(name) for name in ["ana", "ben", "cho"])
+    relay = Relay(tmp_path, stack)
+    company = Company(tmp_path, stack, slapd, relay.settings, adopt_users="true")
+    for local in ["ben", "eve"]:
+        company.admin("user", "create", local, "--password-stdin", input=drive_user.PASSWORD)
+    assert company.sign_in("ana").ok and company.admin("mail", "address", "ana").strip() == "ana@kiln.test"
+    slapd.change(ana, "replace", "mail", "ana@example.com")
+    wait_until("the address follows", lambda: company.admin("mail", "address", "ana").strip() == "ana@example.com")
+    company.admin("mail", "address", "eve", "eve@example.com")
+    assert [company.call("POST", "/account/mail/forgotten", json={"user": name}).status_code for name in ["ana", "eve"]] == [204, 204]
+    relay.token("eve", 1)
+    wait_until("the outbox is sent", lambda: json.loads(company.admin("--json", "mail", "status"))["waiting"] == 0)
+    assert not relay.of("ana")
+
+    session = company.minio("ana")
+    assert not fails(session.list_buckets)
+    slapd.change(ana, "replace", "uid", "anna")
+    for name in ["ana", "ben"]:
+        company.admin("user", "second-factor", "require", name)
+    # By her name here, by her name there, and as a user who is adopted.
+    assert [company.assume(name) for name in ["ana", "anna", "ben"]] == [403] * 3
+    assert fails(session.list_buckets) and not company.sign_in("anna").ok
+    for name in ["ana", "ben"]:
+        company.admin("user", "second-factor", "waive", name)
+    assert [company.assume(name) for name in ["ana", "anna", "ben"]] == [200] * 3
+    company.admin("user", "second-factor", "require", "--all")
+    assert company.assume("cho") == 403, "a new person"
 
 
 def fails(call) -> bool:

@@ -18,7 +18,7 @@ use tokio::sync::Semaphore;
 
 use crate::accounts::teams::TeamService;
 use crate::metadata_access::MetadataAccess;
-use crate::{Result, fresh};
+use crate::{Result, fresh, mail};
 
 pub(super) use sign_in::Compared;
 pub use sign_in::LdapIdentity;
@@ -137,6 +137,11 @@ impl LdapService {
     async fn follow(&self, user: UserId, profile: &Profile) {
         if let Err(error) = self.teams.follow_groups(user, profile.teams.clone()).await {
             tracing::warn!(user = user.0, %error, "cannot make a person's teams follow the directory");
+        }
+        if let Some(address) = &profile.person.mail
+            && let Err(error) = mail::follow_address(&self.metadata, user, address).await
+        {
+            tracing::warn!(user = user.0, %error, "cannot store the mail address of a person");
         }
     }
 }

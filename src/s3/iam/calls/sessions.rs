@@ -157,7 +157,7 @@ impl Call {
         });
         // Without them, conditions would take the claims of a token for unknown, not for absent.
         terms.claims = Some(SessionClaims::default());
-        let credentials = services.identity.create_session(SessionParent::User(user.id.0), terms)?;
+        let credentials = services.identity.create_session(SessionParent::Password(user.id.0), terms)?;
         let (user, address) = (user.name, sign_in.address);
         tracing::info!(target: "onggi::audit", %user, %address, "temporary credentials were issued for a password");
         Ok(Content::Session(credentials))

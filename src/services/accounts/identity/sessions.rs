@@ -8,6 +8,7 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use onggi_cluster::id::UserId;
+use onggi_cluster::metadata::account::factor;
 use onggi_cluster::metadata::account::iam::{self, ROLE};
 use onggi_cluster::metadata::limits::IAM_LINKS;
 use onggi_cluster::metadata::object::Pairs;
@@ -60,6 +61,8 @@ pub enum SessionParent {
     User(u64),
     /// Somebody else who did. The session needs a role.
     Bearer,
+    /// The number of a user, who gave the directory's password. The session also ends once they need a second factor.
+    Password(u64),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -128,7 +131,7 @@ impl IdentityService {
     pub fn key_behind_session(&self, access_key: &str, token: &str) -> Option<String> {
         match self.open_session(access_key, token).ok()?.parent {
             SessionParent::AccessKey(parent) => Some(parent),
-            SessionParent::User(_) | SessionParent::Bearer => None,
+            SessionParent::User(_) | SessionParent::Bearer | SessionParent::Password(_) => None,
         }
     }
 
@@ -175,6 +178,13 @@ impl IdentityService {
             SessionParent::AccessKey(parent) => Some(self.credentials(&parent).await?.principal),
             SessionParent::User(user) => Some(self.principal_of_account(UserId(user)).await?),
             SessionParent::Bearer => None,
+            SessionParent::Password(user) => {
+                let user = UserId(user);
+                if self.metadata.read_system(move |view| factor::needs_second_factor(view, user)).await? {
+                    return Err(Error::Disabled);
+                }
+                Some(self.principal_of_account(user).await?)
+            }
         };
         // That is how an IAM user is disabled, and the session of a role does not have its parent's policies.
         let is_shut_out =

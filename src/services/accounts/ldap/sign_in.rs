@@ -106,6 +106,12 @@ impl AccountService {
             account => Some(links_of(identity, account, &profile).await?),
         };
         let user = self.admit_person(ldap, &profile).await?;
+        // Only now is the user known, who may be new or adopted, or have another name than the typed one.
+        if self.needs_second_factor(user.id).await? {
+            return Err(AccountError::Denied(
+                "you need a second factor, which this call cannot take: use an access key",
+            ));
+        }
         Ok(LdapIdentity { user, links })
     }
 
