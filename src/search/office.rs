@@ -15,8 +15,9 @@ use crate::TEXT_BYTES_MAX;
 const MEMBER_BYTES_MAX: usize = 32 << 20;
 const UNPACKED_BYTES_MAX: usize = 128 << 20;
 const OPEN_DOCUMENT: &str = "content.xml";
-/// How the names of the members with text begin.
-const MEMBERS: [&str; 12] = [
+/// How the names of the members with text begin, in lower case. They are read in this order, so that the limits cut a
+/// workbook's numbers and not its words, which programs store after the sheets.
+const MEMBERS: [&str; 16] = [
     OPEN_DOCUMENT,
     "word/document",
     "word/header",
@@ -24,39 +25,47 @@ const MEMBERS: [&str; 12] = [
     "word/footnotes",
     "word/endnotes",
     "word/comments",
-    "xl/sharedStrings",
+    "word/diagrams/data",
+    "xl/sharedstrings",
+    "xl/comments",
+    "xl/drawings/drawing",
     "xl/worksheets/sheet",
     "ppt/slides/slide",
-    "ppt/notesSlides/notesSlide",
-    "Contents/section",
+    "ppt/diagrams/data",
+    "ppt/notesslides/notesslide",
+    "contents/section",
 ];
 
 /// Returns as much as can be read of a file that is damaged or too large.
 pub fn text(zip: &[u8]) -> String {
     let (mut text, mut bytes_left) = (String::new(), UNPACKED_BYTES_MAX);
     let Ok(archive) = ZipArchive::from_slice(zip) else { return text };
-    let mut members = archive.entries();
-    while let Ok(Some(member)) = members.next_entry() {
-        let path = member.file_path();
-        let name = String::from_utf8_lossy(path.as_ref());
-        if !name.ends_with(".xml") || !MEMBERS.iter().any(|beginning| name.starts_with(beginning)) {
-            continue;
-        }
-        let Ok(packed) = archive.get_entry(member.wayfinder()) else { continue };
-        let (packed, limit) = (packed.data(), bytes_left.min(MEMBER_BYTES_MAX));
-        let xml = if member.compression_method() == CompressionMethod::STORE {
-            Cow::Borrowed(&packed[..packed.len().min(limit)])
-        } else {
-            Cow::Owned(decompress_to_vec_with_limit(packed, limit).unwrap_or_else(|error| error.output))
-        };
-        bytes_left = bytes_left.saturating_sub(xml.len());
-        append(&String::from_utf8_lossy(&xml), name == OPEN_DOCUMENT, &mut text);
-        if bytes_left == 0 || text.len() >= TEXT_BYTES_MAX {
-            break;
+    'all: for beginning in MEMBERS {
+        let mut members = archive.entries();
+        while let Ok(Some(member)) = members.next_entry() {
+            // Names have no case, and some programs for Windows write backslashes.
+            let path = member.file_path();
+            let name = String::from_utf8_lossy(path.as_ref()).to_ascii_lowercase().replace('\\', "/");
+            if !name.ends_with(".xml") || !name.starts_with(beginning) {
+                continue;
+            }
+            let Ok(packed) = archive.get_entry(member.wayfinder()) else { continue };
+            let (packed, limit) = (packed.data(), bytes_left.min(MEMBER_BYTES_MAX));
+            let xml = if member.compression_method() == CompressionMethod::STORE {
+                Cow::Borrowed(&packed[..packed.len().min(limit)])
+            } else {
+                Cow::Owned(decompress_to_vec_with_limit(packed, limit).unwrap_or_else(|error| error.output))
+            };
+            bytes_left = bytes_left.saturating_sub(xml.len());
+            append(&String::from_utf8_lossy(&xml), name == OPEN_DOCUMENT, &mut text);
+            if bytes_left == 0 || text.len() >= TEXT_BYTES_MAX {
+                break 'all;
+            }
         }
     }
     text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
-    text
+    // That is how Excel writes a carriage return.
+    text.replace("_x000D_", "\r")
 }
 
 /// Programs cut a word into several elements wherever its style or history changes, so only some elements end a word.
@@ -78,7 +87,7 @@ fn append(xml: &str, is_open_document: bool, text: &mut String) {
                     "c" => is_shared_string = names_shared_string(&start),
                     "v" if is_shared_string => skipped = 1,
                     // Pronunciations, deleted text, pictures, and who wrote a comment when.
-                    "rPh" | "tracked-changes" | "binary-data" | "creator" | "date" => skipped = 1,
+                    "rPh" | "rt" | "ruby-text" | "tracked-changes" | "binary-data" | "creator" | "date" => skipped = 1,
                     _ => with_text += usize::from(has_text(name)),
                 }
                 separate(name, text);
@@ -106,8 +115,9 @@ fn names_shared_string(cell: &BytesStart<'_>) -> bool {
 
 fn separate(element: &str, text: &mut String) {
     let separator = match element {
-        "p" | "h" | "si" | "row" => '\n',
-        "c" | "s" | "tab" | "br" | "cr" | "line-break" | "note-citation" | "lineBreak" | "fwSpace" | "nbSpace" => ' ',
+        "p" | "h" | "si" | "row" | "comment" => '\n',
+        "c" | "s" | "tab" | "ptab" | "br" | "cr" | "line-break" | "note-citation" => ' ',
+        "lineBreak" | "fwSpace" | "nbSpace" => ' ',
         "noBreakHyphen" => '-',
         _ => return,
     };
@@ -130,6 +140,9 @@ mod tests {
     fn words_are_joined_and_separated_as_they_are_shown() {
         let word = "<w:p><w:t>bud</w:t><w:t>get</w:t><w:tab/><w:delText>no</w:delText><w:t>R&amp;&#68;</w:t></w:p>";
         assert_eq!(read(word, false), "budget R&D\n");
+        let ruby =
+            "<w:rt><w:t>とう</w:t></w:rt><w:t>東</w:t><w:rt><w:t>きょう</w:t></w:rt><w:t>京</w:t><w:ptab/><w:t>1</w:t>";
+        assert_eq!(read(ruby, false), "東京 1");
         let sheet = r#"<row><c t="s"><v>7</v></c><c><f>A1</f><v>4711</v></c><c><is><t>kiln</t></is></c></row>"#;
         assert_eq!(read(sheet, false), "4711 kiln \n");
         let open = "<text:tracked-changes><text:p>no</text:p></text:tracked-changes>\

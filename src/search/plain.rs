@@ -13,7 +13,11 @@ fn encoding_of(bytes: &[u8]) -> Option<&'static Encoding> {
         return Some(encoding);
     }
     if bytes.contains(&0) {
-        return utf_16(bytes);
+        // Exports and logs may be padded with zeros. Binary files have other control characters, too.
+        let (wide, controls) = (utf_16(bytes), bytes.iter().filter(|byte| matches!(**byte, 1..=8 | 14..=26)).count());
+        if wide.is_some() || controls * 100 > bytes.len() {
+            return wide;
+        }
     }
     let high = bytes.iter().filter(|byte| !byte.is_ascii()).count();
     let is_cut = |error: std::str::Utf8Error| error.error_len().is_none() && bytes.len() >= crate::TEXT_BYTES_MAX;
@@ -64,6 +68,7 @@ mod tests {
             assert_eq!(text(&bytes), western);
         }
         assert_eq!(text(b"caf\xe9"), "café");
+        assert_eq!(text(b"kiln\0\0\0\0jar"), "kiln\0\0\0\0jar");
         assert_eq!(text(&[korean.as_bytes(), b"\xff"].concat()), format!("{korean}\u{fffd}"));
         assert_eq!(text(b"\x89PNG\r\n\x1a\n\0\0\0\rIHDR"), "");
     }

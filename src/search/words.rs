@@ -96,7 +96,13 @@ pub fn terms(text: &str) -> String {
         }
     };
     for run in runs(text) {
-        each_word(run, &mut |word, script| each_term(word, script, &mut add));
+        each_word(run, &mut |word, script| {
+            each_term(word, script, &mut add);
+            // A query of one character finds the pairs that begin with it, and none begins with the last.
+            if script == Script::Paired {
+                add(&word[word.floor_char_boundary(word.len() - 1)..]);
+            }
+        });
     }
     terms
 }
@@ -198,7 +204,7 @@ mod tests {
     #[test]
     fn terms_are_folded() {
         assert_eq!(terms("Straße, CAFÉ cafe\u{301} ＡＢＣ１ ﬁle Ton\u{ad}krug"), "strasse cafe abc1 file tonkrug ");
-        assert_eq!(terms("회의록을 API를 3월 東京都"), "회의 의록 록을 api 를 3 월 東京 京都 ");
+        assert_eq!(terms("회의록을 API를 3월 東京都"), "회의 의록 록을 을 api 를 3 월 東京 京都 都 ");
         assert_eq!(terms(&DecomposingNormalizer::new_nfd().normalize("회의록 がっこう")), terms("회의록 がっこう"));
         assert!(Query::new(" *?! ").is_none());
     }

@@ -39,7 +39,7 @@ fn documents_are_found_replaced_and_removed_across_merges() {
     put(&index, 3, None);
     for index in [index, open(folder.path(), 1)] {
         assert_eq!(found(&index, "kiln 회의록"), [1, 4, 5, 6, 7, 8]);
-        assert_eq!(found(&index, "회 n4"), [4]);
+        assert_eq!(found(&index, "회 을 n4"), [4]);
         assert_eq!(found(&index, "glaze"), [2]);
         assert!(found(&index, "glaze kiln").is_empty() && found(&index, "ki").is_empty());
         assert_eq!(index.of_entries(&[2, 3]), [Document { entry: 2, stamp: 5, modified_ms: 1 }]);
