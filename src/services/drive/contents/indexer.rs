@@ -34,6 +34,8 @@ const SWEEP_PAUSE: Duration = Duration::from_secs(300);
 const SWEEP_PAUSE_MS_PER_FILE: u64 = 10;
 /// Entries that are read at once.
 const PAGE: usize = 200;
+/// The last changes of a drive, which go before its backlog.
+const NEWEST: u64 = 50;
 
 /// When a drive needs its next turn.
 enum Next {
@@ -92,6 +94,9 @@ impl ContentSearch {
             bytes: 0,
             end: Instant::now() + TURN_TIME,
         };
+        turn.take_newest(state.seq).await?;
+        // The backlog has a share of its own, so that files which keep changing do not starve it.
+        (turn.bytes, turn.end) = (0, Instant::now() + TURN_TIME);
         // A sweep sees only what is committed.
         let is_settled = turn.follow_feed().await? && turn.changes.is_empty();
         let next = if is_settled { turn.sweep_if_due(owner, &state).await? } else { Next::Now };
@@ -100,7 +105,8 @@ impl ContentSearch {
         }
         let (cursor, index, changes) = (serde_json::to_string(&turn.progress)?, turn.index, turn.changes);
         let is_committed = blocking(move || index.commit(before.as_deref(), &changes, &cursor)).await??;
-        Ok(if is_committed { next } else { Next::Now })
+        // Not at once: a damaged index that cannot be removed refuses every commit.
+        Ok(if is_committed { next } else { Next::At(Instant::now() + RETRY_AFTER) })
     }
 }
 
@@ -136,37 +142,63 @@ impl Turn<'_> {
         self.bytes >= TURN_BYTES || Instant::now() >= self.end
     }
 
+    /// Takes the files of the last changes, newest first. The cursor stays, and the feed skips them later.
+    async fn take_newest(&mut self, last_seq: u64) -> Result<()> {
+        let (tree, first_seq) = (self.tree, self.progress.seq.max(last_seq.saturating_sub(NEWEST)));
+        if first_seq >= last_seq {
+            return Ok(());
+        }
+        let work = self.drive.metadata.read_owner(tree.0.owner, move |view| {
+            let mut work = Work::new();
+            // One by one, because a single change may bring a folder of any size.
+            for seq in (first_seq..last_seq).rev() {
+                work.extend(feed_page(view, tree, &ChangesAfter { seq, within: None }, 1)?.0);
+            }
+            Ok(work)
+        });
+        let work = work.await?;
+        self.take_changed(work).await?;
+        Ok(())
+    }
+
     /// Returns whether it has reached the end. A page that is left in the middle is read again by the next turn, which
     /// skips the files that the index has.
     async fn follow_feed(&mut self) -> Result<bool> {
         let tree = self.tree;
         loop {
             let after = ChangesAfter { seq: self.progress.seq, within: self.progress.within.clone() };
-            let page = self.drive.metadata.read_owner(tree.0.owner, move |view| feed_page(view, tree, &after));
+            let page = self.drive.metadata.read_owner(tree.0.owner, move |view| feed_page(view, tree, &after, PAGE));
             let (work, next, has_more) = page.await?;
-            let (index, entries) = (self.index.clone(), Vec::from_iter(work.iter().map(|(entry, _)| *entry)));
-            let known =
-                if entries.is_empty() { Vec::new() } else { blocking(move || index.of_entries(&entries)).await? };
-            let known: HashMap<u64, Document> = known.iter().map(|document| (document.entry, *document)).collect();
-            for (entry, source) in work {
-                let indexed = match self.changes.get(&entry) {
-                    Some(change) => change.as_ref().map(|(document, _)| *document),
-                    None => known.get(&entry).copied(),
-                };
-                let indexed = indexed.map(|document| Document { stamp: document.stamp & !UNREAD, ..document });
-                if indexed == source.as_ref().map(Source::document) {
-                    continue;
-                }
-                if self.is_over() && !self.changes.is_empty() {
-                    return Ok(false);
-                }
-                self.take(entry, source).await?;
+            if !self.take_changed(work).await? {
+                return Ok(false);
             }
             (self.progress.seq, self.progress.within) = (next.seq, next.within);
             if !has_more || self.is_over() {
                 return Ok(!has_more);
             }
         }
+    }
+
+    /// Skips the files that the index has. Returns `false` if the turn was over before the last one.
+    async fn take_changed(&mut self, work: Work) -> Result<bool> {
+        let (index, entries) = (self.index.clone(), Vec::from_iter(work.iter().map(|(entry, _)| *entry)));
+        let known = if entries.is_empty() { Vec::new() } else { blocking(move || index.of_entries(&entries)).await? };
+        let known: HashMap<u64, Document> = known.iter().map(|document| (document.entry, *document)).collect();
+        for (entry, source) in work {
+            let indexed = match self.changes.get(&entry) {
+                Some(change) => change.as_ref().map(|(document, _)| *document),
+                None => known.get(&entry).copied(),
+            };
+            let indexed = indexed.map(|document| Document { stamp: document.stamp & !UNREAD, ..document });
+            if indexed == source.as_ref().map(Source::document) {
+                continue;
+            }
+            if self.is_over() && !self.changes.is_empty() {
+                return Ok(false);
+            }
+            self.take(entry, source).await?;
+        }
+        Ok(true)
     }
 
     /// A file that cannot be read gets a document without terms, so that it does not hold up the others.
@@ -242,8 +274,9 @@ fn feed_page(
     view: &dyn MetadataView,
     tree: TreeSpace,
     after: &ChangesAfter,
+    limit: usize,
 ) -> onggi_cluster::Result<(Work, ChangesAfter, bool)> {
-    let (page, mut work) = (tree::query::changes(view, tree, EntryId::ROOT, true, after, PAGE)?, Work::new());
+    let (page, mut work) = (tree::query::changes(view, tree, EntryId::ROOT, true, after, limit)?, Work::new());
     for event in page.events {
         if let TreeEvent::Changed { path, entry } = event
             && !entry.is_folder()

@@ -14,7 +14,7 @@ use crate::drive::space;
 pub(super) struct DriveState {
     pub tree: TreeSpace,
     created_ms: u64,
-    seq: u64,
+    pub seq: u64,
     /// Entries that were ever deleted for good. The feed does not report that.
     pub purged: u64,
     pub files: u64,
