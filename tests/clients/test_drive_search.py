@@ -1,6 +1,5 @@
 """Search in the contents of files: formats, who finds what, and the index on the disk."""
 
-import io
 import json
 import os
 import shutil
@@ -9,12 +8,15 @@ import time
 import unicodedata
 import zipfile
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from cluster import Cluster
 from drive_pair import Drive
-from drive_user import PASSWORD, administer, sign_up
-from server import Server
+from drive_user import PASSWORD, administer, sign_in, sign_up
+from endpoint import Endpoint
+from server import Server, ca_file
 
 SECONDS_MAX = 120
 
@@ -39,8 +41,8 @@ def until(happened):
 
 
 class Person(Drive):
-    def __init__(self, server, name):
-        super().__init__(sign_up(binary(), server, name))
+    def __init__(self, server, name, is_new=True):
+        super().__init__(sign_up(binary(), server, name) if is_new else sign_in(server, name))
         users = json.loads(administer(binary(), server, "--json", "user", "list"))["users"]
         self.index = server.data_dir / "search" / str(next(user["id"] for user in users if user["name"] == name))
 
@@ -60,11 +62,14 @@ class Person(Drive):
         return [hit["entry"]["path"] for hit in self.page(query, **asked)["hits"]]
 
 
-def zipped(name, xml):
-    packed = io.BytesIO()
-    with zipfile.ZipFile(packed, "w", zipfile.ZIP_DEFLATED) as archive:
-        archive.writestr(name, xml)
-    return packed.getvalue()
+def zipped(*members):
+    """Takes names and texts in turn. Sizes follow the data, as LibreOffice and Google Docs write them."""
+    packed = bytearray()
+    stream = SimpleNamespace(write=lambda data: packed.extend(data) or len(data), flush=lambda: None)
+    with zipfile.ZipFile(stream, "w", zipfile.ZIP_DEFLATED) as archive:
+        for name, xml in zip(members[::2], members[1::2], strict=True):
+            archive.writestr(name, xml)
+    return bytes(packed)
 
 
 def pdf(text):
@@ -79,12 +84,16 @@ def pdf(text):
 
 def test_formats(server):
     ana, line = Person(server, "ana"), "Kiln 회의록을 보냅니다"
+    # More than is searched of a file.
+    numbers = f"<row><c><v>{'1' * (2 << 20)}</v></c></row>"
     files = {
         "/nfd.md": unicodedata.normalize("NFD", f"# title\n{line}\nend").encode(),
         "/wide.txt": line.encode("utf-16"),
         "/windows.csv": line.encode("cp949"),
         "/a.docx": zipped("word/document.xml", f"<w:p><w:t>{line[:2]}</w:t><w:t>{line[2:]}</w:t></w:p>"),
-        "/a.xlsx": zipped("xl/sharedStrings.xml", f"<sst><si><t>{line}</t></si></sst>"),
+        "/windows.docx": zipped("word\\Document.xml", f"<w:p><w:t>{line}</w:t></w:p>"),
+        "/a.xlsx": zipped("xl/worksheets/sheet1.xml", numbers, "xl/sharedStrings.xml", f"<si><t>{line}_x000D_\n</t></si>"),
+        "/inline.xlsx": zipped("xl/worksheets/sheet1.xml", f'<row><c t="inlineStr"><is><r><t>{line}</t></r></is></c></row>'),
         "/a.pptx": zipped("ppt/slides/slide1.xml", f"<a:p><a:t>{line}</a:t></a:p>"),
         "/a.odt": zipped("content.xml", f"<text:p>{line}</text:p>"),
         "/a.hwpx": zipped("Contents/section0.xml", f"<hp:p><hp:t>{line}</hp:t></hp:p>"),
@@ -102,6 +111,13 @@ def test_formats(server):
     if "Landlock" in ana.session.get(f"{ana.url}/files/thumbnail?path=/a.pdf", timeout=60).text:
         pytest.skip("NOT TESTED: PDFs need Landlock")
     assert ana.finds("glaze") == ["/a.pdf"]
+
+
+def test_a_zip_bomb_is_cut(server):
+    fay = Person(server, "fay")
+    fay.put("/bomb.docx", zipped("word/document.xml", b"<w:p><w:t>first</w:t></w:p>" + bytes(33 << 20) + b"<w:t>last</w:t>"))
+    fay.put("/a.txt", b"last")
+    assert (fay.finds("first"), fay.finds("last")) == (["/bomb.docx"], ["/a.txt"])
 
 
 def test_only_what_a_person_may_read_now(server, tmp_path):
@@ -170,6 +186,31 @@ def test_the_index_is_an_encrypted_cache(server):
     assert dan.index.exists()
     administer(binary(), server, "user", "delete", "dan", "--with-files")
     until(lambda: not dan.index.exists())
+
+
+def test_each_node_finds_what_another_took_and_follows_teams(tmp_path):
+    cluster = Cluster(binary(), tmp_path)
+    try:
+        one, other = (
+            SimpleNamespace(
+                web=f"https://127.0.0.1:{member.web_port}",
+                data_dir=member.data_dir,
+                endpoint=Endpoint(f"http://127.0.0.1:{member.s3_port}", *cluster.keys, ca_file(binary(), member.data_dir)),
+            )
+            for member in [cluster.add_member(), cluster.add_member()]
+        )
+        gus, hal = Person(one, "gus"), Person(other, "hal")
+        for path in ["/team/a.txt", "/own.txt"]:
+            gus.put(path, b"celadon")
+        administer(binary(), one, "team", "create", "potters")
+        administer(binary(), one, "team", "add", "potters", "hal")
+        assert gus.post("/members/set_team", path="/team", team="potters").ok
+        until(lambda: hal.finds("celadon") == ["/a.txt"])
+        assert Person(other, "gus", is_new=False).finds("celadon") == gus.finds("celadon") != []
+        administer(binary(), other, "team", "remove", "potters", "hal")
+        assert hal.call("search_contents", query="celadon")["hits"] == []
+    finally:
+        cluster.kill()
 
 
 def test_it_can_be_turned_off(tmp_path):

@@ -7,7 +7,7 @@ import os
 import re
 import ssl
 import subprocess
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
@@ -233,8 +233,11 @@ def test_a_server_that_is_down_loses_nothing(office):
     assert not office.relay.of("leaver")
     token = office.relay.token("emil", 1)
     assert office.use(token) == 204
-    files = [path for path in office.server.data_dir.rglob("*") if path.is_file() and path.stat().st_size < 1 << 27]
-    assert not [path for path in [office.server.log, *files] if token.encode() in path.read_bytes()]
+    files = [path for path in office.server.data_dir.rglob("*") if path.is_file()]
+    for path in [office.server.log, *files]:
+        # The search index replaces its files meanwhile.
+        with suppress(FileNotFoundError):
+            assert path.stat().st_size >= 1 << 27 or token.encode() not in path.read_bytes(), path
 
 
 def test_a_refusal_is_shown_and_blocks_nothing(office):
