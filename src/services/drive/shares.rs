@@ -9,6 +9,7 @@ mod link_token;
 mod links;
 mod members;
 mod notices;
+mod team_mail;
 mod teams;
 
 use std::net::IpAddr;
@@ -19,6 +20,7 @@ use onggi_cluster::metadata::account::PasswordHash;
 use crate::accounts::{AccountError, AccountService};
 use crate::drive::DriveService;
 use crate::drive::shares::link_access::OpenedLink;
+use crate::drive::shares::team_mail::MailTasks;
 use crate::mail::MailService;
 use crate::metadata_access::MetadataAccess;
 use crate::{Secret, fresh};
@@ -37,6 +39,7 @@ pub struct ShareService {
     metadata: MetadataAccess,
     key: ShareKey,
     mail: MailService,
+    mail_tasks: MailTasks,
 }
 
 impl ShareService {
@@ -47,7 +50,7 @@ impl ShareService {
         key: ShareKey,
         mail: MailService,
     ) -> Self {
-        Self { drive, accounts, metadata, key, mail }
+        Self { drive, accounts, metadata, key, mail, mail_tasks: MailTasks::default() }
     }
 }
 

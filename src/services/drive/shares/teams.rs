@@ -32,7 +32,7 @@ pub(super) struct Note {
 }
 
 impl ShareService {
-    /// Shares with a team, or changes its role.
+    /// Shares with a team and tells its members, or changes its role.
     pub async fn set_team(&self, actor: &Actor, at: At, name: &str, role: MemberRole) -> Result<FolderMember> {
         let folder = self.drive.entry(actor, at).await?.record.id;
         let team = self.teams().by_name(name).await?;
@@ -41,8 +41,13 @@ impl ShareService {
         }
         let note = TeamChange::NoteShare { team: team.id, by: actor.principal.user, folder };
         self.metadata.commit_system(SystemChange::ChangeTeam(note)).await?;
+        let is_news = self.mail.has_server()
+            && self.drive.members(actor, folder).await?.iter().all(|(holder, _)| *holder != team.id);
         self.drive.set_member(actor, folder, team.id, role).await?;
         audit(actor, "add a team", &team.name, folder);
+        if is_news {
+            self.tell_team(actor, folder, team.id).await;
+        }
         let stored = self.drive.members(actor, folder).await?.into_iter().find(|(holder, _)| *holder == team.id);
         let (id, member) = stored.ok_or(Error::Refused(Refusal::NotAMember))?;
         Ok(FolderMember { id, user: team.name, is_team: true, member })

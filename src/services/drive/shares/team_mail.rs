@@ -1,0 +1,83 @@
+//! Tells the members of a team of a new share, after the request: a large team takes a commit for each of thousands.
+//! Invariant: the tasks of a node are bounded, and one user has only some of them. A crash loses the mail that is not
+//! stored yet, but never the share.
+
+use std::sync::Arc;
+
+use onggi_cluster::id::{EntryId, UserId};
+use onggi_cluster::metadata::account::team;
+use onggi_storage_engine::env::spawn;
+use parking_lot::Mutex;
+
+use super::ShareService;
+use crate::drive::actor::Actor;
+
+const TASKS_MAX: usize = 64;
+const TASKS_OF_USER_MAX: usize = 8;
+
+/// For each running task, the user who has shared. Cheap to clone.
+#[derive(Clone, Default)]
+pub(super) struct MailTasks(Arc<Mutex<Vec<UserId>>>);
+
+/// Released when it is dropped.
+struct Permit {
+    tasks: MailTasks,
+    user: UserId,
+}
+
+impl MailTasks {
+    fn take(&self, user: UserId) -> Option<Permit> {
+        let mut users = self.0.lock();
+        if users.len() >= TASKS_MAX || users.iter().filter(|other| **other == user).count() >= TASKS_OF_USER_MAX {
+            return None;
+        }
+        users.push(user);
+        Some(Permit { tasks: self.clone(), user })
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        let mut users = self.tasks.0.lock();
+        if let Some(at) = users.iter().position(|other| *other == self.user) {
+            users.swap_remove(at);
+        }
+    }
+}
+
+impl ShareService {
+    /// Without a permit, the request does the work itself. That slows down who shares too fast, and drops no mail.
+    pub(super) async fn tell_team(&self, actor: &Actor, entry: EntryId, team: UserId) {
+        let Some(permit) = self.mail_tasks.take(actor.user()) else {
+            return self.tell_members(actor, entry, team).await;
+        };
+        let (service, actor) = (self.clone(), actor.clone());
+        spawn(async move {
+            service.tell_members(&actor, entry, team).await;
+            drop(permit);
+        });
+    }
+
+    async fn tell_members(&self, actor: &Actor, entry: EntryId, id: UserId) {
+        match self.metadata.read_system(move |view| team::members(view, id, usize::MAX)).await {
+            Ok(users) => self.tell_of_share(actor, entry, &users).await,
+            Err(error) => tracing::warn!(%error, "cannot tell a team of a share"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{MailTasks, Permit, TASKS_MAX, TASKS_OF_USER_MAX, UserId};
+
+    #[test]
+    fn one_user_never_takes_all_permits() {
+        let tasks = MailTasks::default();
+        let mut taken: Vec<Permit> = (0..TASKS_MAX).filter_map(|_| tasks.take(UserId(1))).collect();
+        assert_eq!(taken.len(), TASKS_OF_USER_MAX);
+        taken.extend((2..200).filter_map(|user| tasks.take(UserId(user))));
+        assert_eq!(taken.len(), TASKS_MAX);
+        taken.clear();
+        assert!(tasks.0.lock().is_empty());
+    }
+}
