@@ -50,7 +50,7 @@ pub struct Written {
 struct File {
     id: EntryId,
     name: String,
-    /// The entries whose members see it, from the root down to the file itself. Never shown to the actor.
+    /// The entries through which others may see it, from the root down to the file itself. Never shown to the actor.
     roots: Vec<EntryId>,
 }
 
@@ -63,7 +63,7 @@ impl Services {
 impl CommentService {
     /// Returns the comments with numbers above `after`, oldest first.
     pub async fn list(&self, actor: &Actor, at: At, after: u64, limit: usize) -> Result<CommentPage> {
-        let file = self.file(actor, at).await?.id;
+        let file = self.file_id(actor, at).await?;
         let read = self.drive.read_within(actor, move |view, reach| match reach.holds(view, file)? {
             true => comments::comments(view, reach.tree, file, after, limit + 1).map(Some),
             false => Ok(None),
@@ -91,8 +91,8 @@ impl CommentService {
     }
 
     pub async fn delete(&self, actor: &Actor, at: At, number: u64) -> Result<()> {
-        let file = self.file(actor, at).await?;
-        self.change(actor, file.id, CommentChange::DeleteComment { number }).await?;
+        let file = self.file_id(actor, at).await?;
+        self.change(actor, file, CommentChange::DeleteComment { number }).await?;
         Ok(())
     }
 
@@ -116,16 +116,28 @@ impl CommentService {
         }
     }
 
-    async fn file(&self, actor: &Actor, at: At) -> Result<File> {
+    async fn file_id(&self, actor: &Actor, at: At) -> Result<EntryId> {
         let record = self.drive.entry(actor, at).await?.record;
         if record.is_folder() {
             return Err(Error::Refused(Refusal::NotAFile).into());
         }
-        let id = record.id;
-        let read = self.drive.read_within(actor, move |view, reach| query::find(view, reach.tree, &At::Entry(id)));
-        let found = read.await?.ok_or(Error::Refused(Refusal::NoSuchEntry))?;
-        let roots = found.route.spots().iter().map(|folder| folder.id).chain([id]).collect();
-        Ok(File { id, name: found.name.name, roots })
+        Ok(record.id)
+    }
+
+    async fn file(&self, actor: &Actor, at: At) -> Result<File> {
+        let id = self.file_id(actor, at).await?;
+        let read = self.drive.read_within(actor, move |view, reach| {
+            let Some(found) = query::find(view, reach.tree, &At::Entry(id))? else { return Ok(None) };
+            // Each root costs several reads for each person whose access is checked, and most folders have no members.
+            let mut roots = Vec::new();
+            for entry in found.route.spots().iter().map(|folder| folder.id).chain([id]) {
+                if entry == EntryId::ROOT || !query::members(view, reach.tree, entry)?.is_empty() {
+                    roots.push(entry);
+                }
+            }
+            Ok(Some(File { id, name: found.name.name, roots }))
+        });
+        Ok(read.await?.ok_or(Error::Refused(Refusal::NoSuchEntry))?)
     }
 }
 
