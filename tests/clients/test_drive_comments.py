@@ -3,6 +3,7 @@
 import json
 import os
 import subprocess
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ import requests
 
 from contract import Contract
 from drive_user import PASSWORD, administer, sign_up
+from test_mail import ORIGIN, Office
 
 
 @pytest.fixture(scope="module")
@@ -97,6 +99,34 @@ def test_only_who_sees_the_file_now(people, drive_server):
     ask(leaver, "add", share(owner, leaver, "/closed/b.txt"), path="/b.txt", text="bye")
     administer(Path(os.environ["ONGGI_BIN"]), drive_server, "user", "delete", "leaver")
     assert [one["author"] for one in ask(owner, "list", id=outside).json()["comments"]] == ["kim.o", None]
+
+
+def test_a_team_is_told_of_a_share_and_only_its_members_of_a_mention(tmp_path):
+    with ExitStack() as stack:
+        office = Office(tmp_path, stack)
+        owner, relay = office.api, office.relay
+        office.admin("mail", "address", "owner", "owner@example.com")
+        ben, _ = (Contract(owner.document, office.hire(name)) for name in ("ben", "eve"))
+        office.admin("team", "create", "lab")
+        for name in ("owner", "ben", "eve"):
+            office.admin("team", "add", "lab", name)
+        file = store(owner, "/private/plans/old/a.txt")
+        for role in ("editor", "viewer"):
+            owner.ask("post", "/members/set_team", json={"path": "/private/plans", "team": "lab", "role": role}).raise_for_status()
+        assert {relay.mail(name, 1)["Subject"] for name in ("ben", "eve")} == {"owner shared “plans” with you"}
+
+        office.admin("team", "remove", "lab", "eve")
+        root = ben.ask("post", "/shared/list").json()["folders"][0]["root"]
+        asked = {"id": file, "text": "@ben @eve look", "request_id": "one"}
+        assert [ask(owner, "add", **asked).json()["not_notified"] for _ in range(2)] == [["eve"], ["eve"]]
+        ask(owner, "edit", id=file, comment="1", text="@ben again").raise_for_status()
+        ask(ben, "add", root, id=file, text="Seen, @owner").raise_for_status()
+        office.settles()
+        mail = relay.mail("ben", 2)
+        assert mail["Subject"] == "owner mentioned you on “a.txt”" and "private" not in mail.get_content()
+        assert {"> @ben @eve look", f"{ORIGIN}/with-me?comments&preview=/:{root}{file}"} <= set(mail.get_content().splitlines())
+        assert f"{ORIGIN}/drive?comments&preview={file}" in relay.mail("owner", 1).get_content()
+        assert [len(relay.of(name)) for name in ("owner", "ben", "eve")] == [1, 2, 1]
 
 
 def test_the_command_line(people, tmp_path):

@@ -1,18 +1,24 @@
-"""Teams: shared folders at each door, buckets, leaving, deleting, and the groups of single sign-on."""
+"""Teams: shared folders at each door, buckets, leaving, deleting, other nodes, a restore, and the groups of single sign-on."""
 
 import json
 import os
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from types import SimpleNamespace
 
 import pytest
 
-from drive_user import PASSWORD, administer, s3_of
-from server import Server
-from test_drive_webdav import Dav
-from test_iam import code_of
+from cluster import Cluster
+from drive_pair import Drive
+from drive_user import PASSWORD, administer, endpoint_of, s3_of, sign_in, sign_up
+from endpoint import Endpoint
+from server import Server, ca_file
+from test_backup import backup, moved, successor
+from test_drive_webdav import Dav, browser
+from test_iam import code_of, with_session
 from test_iam_limits import policy
+from test_named_keys import start
 from test_replication import wait_until
 from test_single_sign_on import BINARY, Company
 
@@ -162,13 +168,92 @@ def test_a_bucket_is_opened_to_a_team(server, people):
     assert "team/#" in ana.get_bucket_policy(Bucket="lab")["Policy"]
 
 
+def open_to_lab(server, ana):
+    """Opens a folder with a comment and a bucket of ana to the team of ben."""
+    found(server, "lab", "ben")
+    drive, s3 = Drive(ana), s3_of(BINARY, server, "ana")
+    drive.put("/plans/a.txt", b"plan")
+    drive.call("comments/add", path="/plans/a.txt", text="Look")
+    drive.session.post(f"{ana.url}/members/set_team", json={"path": "/plans", "team": "lab", "role": "editor"}).raise_for_status()
+    s3.create_bucket(Bucket="lab")
+    s3.put_object(Bucket="lab", Key="a", Body=b"a")
+    said = {"Effect": "Allow", "Principal": {"AWS": "arn:aws:iam:::team/lab"}, "Action": ALL, "Resource": "arn:aws:s3:::lab/*"}
+    s3.put_bucket_policy(Bucket="lab", Policy=policy(said))
+
+
+def as_person(server, name):
+    return SimpleNamespace(server=server, session=Drive(sign_in(server, name)).session)
+
+
+def test_who_leaves_through_one_node_is_out_on_another(tmp_path):
+    def as_server(member):
+        endpoint = Endpoint(f"http://127.0.0.1:{member.s3_port}", *member.keys, ca_file(BINARY, member.data_dir))
+        return SimpleNamespace(endpoint=endpoint, web=f"https://127.0.0.1:{member.web_port}", data_dir=member.data_dir)
+
+    with ExitStack() as stack:
+        cluster = Cluster(BINARY, tmp_path)
+        stack.callback(cluster.kill)
+        here, there = (as_server(cluster.add_member()) for _ in range(2))
+        ana, user = (sign_up(BINARY, here, name) for name in ("ana", "ben"))
+        open_to_lab(here, ana)
+        ben, keys, anybody = as_person(there, "ben"), endpoint_of(BINARY, there, "ben"), browser(user)
+        root, file, target = shared(ben, "plans")[0]["root"], {"path": "/a.txt"}, {"Bucket": "lab", "Key": "a"}
+        session = keys.boto3("sts").get_session_token()["Credentials"]
+        temporary = with_session(keys, session)
+        urls = [s3.generate_presigned_url("get_object", Params=target) for s3 in (keys.boto3(), temporary)]
+
+        def statuses():
+            asked = {"download": file, "download_zip": {"path": "/"}, "list_revisions": file, "comments/list": file}
+            asked |= {"comments/add": file | {"text": "Seen"}, "search": {"query": "txt"}, "search_contents": {"query": "plan"}}
+            of_drive = {name: post(ben, f"/files/{name}", root, **fields).status_code for name, fields in asked.items()}
+            return set(of_drive.values()) | {upload(ben, root).status_code}, {anybody.get(url).status_code for url in urls}
+
+        assert statuses() == ({200}, {200})
+        assert anybody.get(f"{keys.url}/lab/a").status_code == 403
+        query = {"root": root, "cursor": post(ben, "/files/list", root).json()["cursor"]}
+        with ben.session.get(f"{there.web}/files/events", params=query, stream=True, timeout=60) as events:
+            assert events.ok
+            team(here, "remove", "lab", "ben")
+            Drive(ana).put("/plans/secret.txt", b"secret")
+            assert "change" not in events.text
+        wait_until("the cache has expired", lambda: statuses() == ({404}, {403}))
+        team(here, "add", "lab", "ben")
+        assert post(ben, "/files/list", root).ok
+
+
+def test_a_restore_brings_back_teams_shares_and_comments(tmp_path):
+    with ExitStack() as stack:
+        old, place = start(stack, tmp_path / "old"), tmp_path / "backups"
+        ana, _, _ = (sign_up(BINARY, old, name) for name in ("ana", "ben", "eve"))
+        open_to_lab(old, ana)
+        keys = endpoint_of(BINARY, old, "ben")
+        # Its member record stays in the tree, under the highest number.
+        found(old, "gone", "eve")
+        post(as_person(old, "ana"), "/members/set_team", path="/plans", team="gone").raise_for_status()
+        team(old, "delete", "gone")
+        backup(old, "create", place)
+        new = successor(stack, tmp_path / "new", old)
+        backup(new, "restore", place)
+
+        assert team(new, "list") == team(old, "list")
+        ben, s3, target = as_person(new, "ben"), moved(keys, new), {"Bucket": "lab", "Key": "a"}
+        [plans] = shared(ben, "plans")
+        assert [one["text"] for one in post(ben, "/files/comments/list", plans["root"], path="/a.txt").json()["comments"]] == ["Look"]
+        assert upload(ben, plans["root"]).ok and s3.get_object(**target)["Body"].read() == b"a"
+        found(new, "gone", "eve")
+        team(new, "remove", "lab", "ben")
+        assert [post(person, "/files/list", plans["root"]).status_code for person in (ben, as_person(new, "eve"))] == [404, 404]
+        assert code_of(s3.get_object, **target) == "AccessDenied"
+
+
 def test_only_admins_manage_teams(server, people):
     _, ben, _ = people
     opened = ben.session.post(f"{server.web}/console/session", json={"user": "ben", "password": PASSWORD}, auth=lambda request: request)
     headers = {"X-Onggi-CSRF": opened.json()["csrf"]}
-    answer = ben.session.post(f"{server.web}/admin/v1/teams", json={"name": "mine"}, headers=headers, auth=lambda request: request)
+    routes = ("/shared/list", "/admin/v1/teams")
+    answers = [ben.session.post(server.web + route, json={"name": "mine"}, headers=headers, auth=lambda request: request) for route in routes]
     ben.session.cookies.clear()
-    assert answer.status_code == 403
+    assert [answer.status_code for answer in answers] == [200, 403]
     for command in (["create", "a\nb"], ["add", "none", "ben"]):
         with pytest.raises(subprocess.CalledProcessError):
             team(server, *command)
