@@ -8,10 +8,11 @@ use onggi_services::Secret;
 use onggi_services::accounts::Caller;
 use onggi_services::mail::OwnMail;
 use onggi_web::auth::{PeerAddress, Result};
+use onggi_web::headers::Origin;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{Accounts, AuthenticatedCaller, request_body};
+use crate::{Accounts, AuthenticatedCaller, request_body, second_factor};
 
 #[derive(Clone, Copy, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
@@ -78,6 +79,10 @@ struct ChangeMailAddress {
     /// Empty to remove the address.
     address: String,
     password: Option<String>,
+    /// As for signing in on the web page.
+    otp: Option<String>,
+    /// As for signing in on the web page.
+    passkey: Option<String>,
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -182,12 +187,14 @@ pub async fn change_address(
     State(accounts): State<Accounts>,
     AuthenticatedCaller(caller): AuthenticatedCaller,
     from: PeerAddress,
+    Origin(origin): Origin,
     request: Request,
 ) -> Result<Response> {
-    let ChangeMailAddress { address, password } = request_body::json(request).await?;
+    let ChangeMailAddress { address, password, otp, passkey } = request_body::json(request).await?;
     let address = if address.is_empty() { None } else { Some(address.as_str()) };
     let password = Secret::new(password.unwrap_or_default());
-    accounts.mail.change_own_address(&caller, address, password, from.ip()).await?;
+    let second = second_factor::step(origin, otp, passkey);
+    accounts.mail.change_own_address(&caller, address, password, second, from.ip()).await?;
     settings(&accounts, &caller).await
 }
 

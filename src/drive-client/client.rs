@@ -168,6 +168,12 @@ impl DriveClient {
         if response.status() != StatusCode::UNAUTHORIZED {
             return checked(response).await;
         }
+        // Sent again, a wrong code would count twice.
+        if let Err(error) = checked(response).await
+            && is_refused(&error, "wrong_second_factor")
+        {
+            return Err(error);
+        }
         let token = self.refresh(&token).await?;
         checked(self.attempt(&method, path, &headers, body, &token).await?).await
     }

@@ -7,9 +7,10 @@ use http::{HeaderMap, Method};
 use onggi_client::{output, password};
 use serde_json::{Value, json};
 
-use super::client::DriveClient;
+use super::client::{DriveClient, is_refused};
 
 const PATH: &str = "/account/mail";
+const ADDRESS_PATH: &str = "/account/mail/address";
 const KINDS: [&str; 4] = ["shares", "uploads", "mentions", "alarms"];
 
 #[derive(Debug, Args)]
@@ -17,7 +18,8 @@ pub struct MailArguments {
     /// A new address, which gets a link to confirm it, or `none`; asks for your password
     #[arg(long)]
     address: Option<String>,
-    /// Read the password from standard input instead of asking for it
+    /// Read the password from standard input instead of asking for it, and the code of a second factor from the next
+    /// line
     #[arg(long, requires = "address")]
     password_stdin: bool,
     /// Language of your mail
@@ -44,7 +46,15 @@ pub async fn run(client: &DriveClient, arguments: MailArguments, json: bool) -> 
         let is_needed = now["needs_password"] == true;
         let password = is_needed.then(|| password::known(password_stdin, client.user())).transpose()?;
         let address = if address == "none" { "" } else { address.as_str() };
-        now = client.call("/account/mail/address", &json!({ "address": address, "password": password })).await?;
+        let mut change = json!({ "address": address, "password": password });
+        let changed: Result<Value> = client.call(ADDRESS_PATH, &change).await;
+        now = match changed {
+            Err(error) if is_refused(&error, "second_factor_required") => {
+                change["otp"] = Value::String(password::code(password_stdin)?);
+                client.call(ADDRESS_PATH, &change).await?
+            }
+            changed => changed?,
+        };
     }
     if json {
         return output::print_json(&now);

@@ -1,7 +1,7 @@
 //! The words of each mail, in English and in Korean (translated by a language model).
 //! Invariant: whatever a name contains, it adds no line and reorders no text.
 
-use onggi_metadata::mail::MailLanguage;
+use onggi_metadata::mail::{MailKind, MailLanguage};
 use serde::{Deserialize, Serialize};
 
 /// The page that opens links. The token is in the fragment, which browsers send to nobody.
@@ -17,6 +17,7 @@ pub enum Note {
     Invitation { link: String },
     Password { link: String },
     Address { link: String },
+    PasswordSet,
     Share { by: String, file: String },
     Upload { folder: String, file: String, link: String },
     Mention { by: String, file: String, text: String, link: String },
@@ -51,15 +52,12 @@ pub fn line(text: &str, chars_max: usize) -> String {
 }
 
 impl Reader<'_> {
-    /// `more` events are only counted.
-    pub fn letter(&self, notes: &[Note], more: u64) -> Letter {
+    /// `unlisted`: the kind and number of events that are only counted.
+    pub fn letter(&self, notes: &[Note], unlisted: Option<(MailKind, u64)>) -> Letter {
         let origin = self.origin;
         let mut paragraphs: Vec<Vec<String>> = notes.iter().map(|note| self.paragraph(note)).collect();
-        if more > 0 {
-            paragraphs.push(vec![
-                self.either(format!("Not listed: {more} more."), format!("그 밖에 {more}건이 더 있습니다.")),
-            ]);
-        }
+        paragraphs.extend(unlisted.map(|(kind, count)| self.count(kind, count)));
+        let more = unlisted.map_or(0, |(_, count)| count);
         let heading = paragraphs.first().and_then(|lines| lines.first());
         // Mail programs would decode an encoded word (RFC 2047) that a name contains.
         let mut subject = line(&heading.map_or("", String::as_str).replace("=?", "= ?"), SUBJECT_CHARS_MAX);
@@ -69,7 +67,9 @@ impl Reader<'_> {
         }
         let is_asked_for = matches!(
             notes.first(),
-            Some(Note::Invitation { .. } | Note::Password { .. } | Note::Address { .. } | Note::Test)
+            Some(
+                Note::Invitation { .. } | Note::Password { .. } | Note::Address { .. } | Note::PasswordSet | Note::Test
+            )
         );
         if !is_asked_for {
             let (english, korean) = ("Choose which mail you get:", "받을 메일을 선택할 수 있습니다:");
@@ -84,6 +84,21 @@ impl Reader<'_> {
             MailLanguage::English => english.into(),
             MailLanguage::Korean => korean.into(),
         }
+    }
+
+    /// A mail may have nothing else, so it names the kind, and where to look.
+    fn count(&self, kind: MailKind, count: u64) -> Vec<String> {
+        let (english, korean, page) = match kind {
+            MailKind::Shares => ("shares", "공유", "/with-me"),
+            MailKind::Uploads => ("uploads", "업로드", "/recent"),
+            MailKind::Mentions => ("mentions", "언급", "/"),
+            MailKind::Alarms => ("changes of alarms", "경보 변동", "/server/cluster"),
+            _ => ("events", "알림", "/"),
+        };
+        vec![
+            self.either(format!("More {english}: {count}"), format!("그 밖의 {korean}: {count}건")),
+            format!("{}{page}", self.origin),
+        ]
     }
 
     /// The first line serves as a subject.
@@ -117,6 +132,13 @@ impl Reader<'_> {
                 ),
                 format!("{origin}{link}"),
                 unasked(),
+            ],
+            Note::PasswordSet => vec![
+                self.either("Your password was changed", "비밀번호가 변경되었습니다"),
+                self.either(
+                    format!("A mailed link has set the password of {user}. If that was not you, tell your admin."),
+                    format!("메일로 보낸 링크로 {user} 계정의 비밀번호가 변경되었습니다. 본인이 아니라면 관리자에게 알리세요."),
+                ),
             ],
             Note::Share { by, file } => vec![
                 self.either(
@@ -158,7 +180,7 @@ impl Reader<'_> {
 
 #[cfg(test)]
 mod tests {
-    use onggi_metadata::mail::MailLanguage;
+    use onggi_metadata::mail::{MailKind, MailLanguage};
 
     use crate::letter::{Note, Reader, SUBJECT_CHARS_MAX};
 
@@ -170,15 +192,18 @@ mod tests {
 
     #[test]
     fn names_stay_text() {
-        let letter = ANN.letter(&[mention("a\r\nBcc: \u{202e}=?utf-8?q?x?=", "see\nhttps://b.example")], 2);
+        let letter = ANN.letter(
+            &[mention("a\r\nBcc: \u{202e}=?utf-8?q?x?=", "see\nhttps://b.example")],
+            Some((MailKind::Mentions, 2)),
+        );
         assert_eq!(letter.subject, "ben mentioned you on “a  Bcc: \u{fffd}= ?utf-8?q?x?=” (and 2 more)");
         let lines: Vec<&str> = letter.body.lines().skip(1).take(4).collect();
-        assert_eq!(lines, ["> see https://b.example", "https://a.example/drive", "", "Not listed: 2 more."]);
+        assert_eq!(lines, ["> see https://b.example", "https://a.example/drive", "", "More mentions: 2"]);
     }
 
     #[test]
     fn every_mail_has_a_short_subject() {
-        assert_eq!(ANN.letter(&[mention(&"옹".repeat(255), "")], 0).subject.chars().count(), SUBJECT_CHARS_MAX);
-        assert_eq!(ANN.letter(&[], 5).subject, "Not listed: 5 more.");
+        assert_eq!(ANN.letter(&[mention(&"옹".repeat(255), "")], None).subject.chars().count(), SUBJECT_CHARS_MAX);
+        assert_eq!(ANN.letter(&[], Some((MailKind::Shares, 5))).subject, "More shares: 5");
     }
 }

@@ -81,8 +81,8 @@ impl Smtp {
             Err(_) => return Err(Failure::Deferred(about(&to.text(), &silent(TRANSFER_TIME_MAX)))),
         };
         Err(match error.status().map(u16::from) {
-            // The server is closing, or wants TLS or a password first.
-            Some(421 | 530) => Failure::Server(about(&self.server, &error.to_string())),
+            // The server wants TLS or a password first. A 421 may be about this mail, which must not hold up the others.
+            Some(530) => Failure::Server(about(&self.server, &error.to_string())),
             Some(500..) => Failure::Refused(about(&to.text(), &error.to_string())),
             _ => Failure::Deferred(about(&to.text(), &error.to_string())),
         })

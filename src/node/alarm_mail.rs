@@ -29,9 +29,11 @@ async fn keep_looking(host: &Host) {
     let mut watch = AlarmWatch::new(delay);
     loop {
         sleep((delay / 4).clamp(PAUSE_MIN, PAUSE_MAX)).await;
-        let Some(node) = host.roster().serving() else { continue };
+        // Each disk is a node, and the one that serves requests need not be the leader.
+        let leader = host.roster().in_use().into_iter().find(|node| node.cluster.metadata().leads_system());
+        let Some(node) = leader.or_else(|| host.roster().serving()) else { continue };
         let seen = gather(&host.parts().system, &node).await;
-        if let Err(error) = watch.look(&node.services.mail, seen).await {
+        if let Err(error) = watch.look(&node.services.mail, seen, node.failure().is_none()).await {
             tracing::warn!(%error, "cannot store the mail about alarms; it is tried again");
         }
     }

@@ -31,6 +31,9 @@ pub enum MailKind {
     Mentions,
     #[tag(6)]
     Alarms,
+    /// A link has replaced the password. It cannot be turned off.
+    #[tag(7)]
+    PasswordSet,
 }
 
 impl MailKind {

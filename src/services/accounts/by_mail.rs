@@ -6,6 +6,7 @@ use std::time::Instant;
 use onggi_cluster::id::UserId;
 
 use crate::Secret;
+use crate::accounts::factors::SecondStep;
 use crate::accounts::grants::manage;
 use crate::accounts::{AccountError, AccountService, Caller, Result};
 
@@ -15,8 +16,14 @@ pub(crate) fn manager(caller: &Caller) -> Result<UserId> {
 }
 
 impl AccountService {
-    pub(crate) async fn check_own_password(&self, caller: &Caller, password: Secret, address: IpAddr) -> Result<()> {
-        self.prove_again(caller.principal.user, &caller.principal.name, password, address).await.map(drop)
+    pub(crate) async fn check_own_password(
+        &self,
+        caller: &Caller,
+        password: Secret,
+        second: SecondStep,
+        address: IpAddr,
+    ) -> Result<()> {
+        self.prove_again(caller.principal.user, &caller.principal.name, password, second, address).await.map(drop)
     }
 
     /// Counts a request that proves nothing against the budget of its address, like a wrong token.

@@ -6,16 +6,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use onggi_base::http::timestamp::iso_8601;
-use onggi_cluster::metadata::mail::{AlarmNews, MailChange, MailKind, query};
+use onggi_cluster::metadata::mail::query::{self, Recipient};
+use onggi_cluster::metadata::mail::{AlarmNews, MailChange, MailKind};
 use onggi_mail::letter::{Note, line};
 use onggi_mail::smtp::Failure;
 use onggi_storage_engine::format::Level;
+use tokio::time::timeout;
 
 use crate::mail::{FILE_CHARS_MAX, MailService, TEXT_CHARS_MAX, commit};
 use crate::{Result, fresh};
 
 /// The others follow at the next look.
 const CHANGES_PER_LOOK: usize = 50;
+/// A disk may hang.
+const READ_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// A host, and a name that is the same for as long as the alarm fires.
 type Alarm = (u64, String);
@@ -43,23 +47,28 @@ pub struct AlarmWatch {
     differing: BTreeMap<Alarm, Instant>,
     /// Mailed past the outbox, and not on record yet.
     told: BTreeSet<Alarm>,
+    /// The alarms on record and who gets them, as last read: a disk that has failed cannot say whom to tell of it.
+    recorded: Vec<Alarm>,
+    admins: Vec<Recipient>,
 }
 
 impl AlarmWatch {
     /// A change is announced when it has lasted for `delay`.
     pub fn new(delay: Duration) -> Self {
-        Self { delay, differing: BTreeMap::new(), told: BTreeSet::new() }
+        Self { delay, differing: BTreeMap::new(), told: BTreeSet::new(), recorded: Vec::new(), admins: Vec::new() }
     }
 
     /// `seen` is `None` while another host watches.
-    pub async fn look(&mut self, mail: &MailService, seen: Option<Sighting>) -> Result<()> {
+    pub async fn look(&mut self, mail: &MailService, seen: Option<Sighting>, disk_works: bool) -> Result<()> {
         self.record_told(mail).await;
+        if disk_works {
+            self.read(mail).await;
+        }
         let Some(seen) = seen.filter(|_| mail.metadata.level() >= Level(3)) else {
             self.differing.clear();
             return Ok(());
         };
-        let state = mail.metadata.read_system_as_known_here(query::mail_state).await?;
-        let announced: BTreeSet<Alarm> = state.alarms.into_iter().chain(self.told.clone()).collect();
+        let announced: BTreeSet<Alarm> = self.recorded.iter().chain(&self.told).cloned().collect();
         let (mut news, mut raised, mut notes) = (Vec::new(), Vec::new(), Vec::new());
         for alarm in self.lasting_changes(&announced, &seen, Instant::now()) {
             let (host, name, time) = (alarm.0, alarm.1.clone(), iso_8601(fresh::unix_ms()));
@@ -80,10 +89,21 @@ impl AlarmWatch {
         }
         let stored = commit(&mail.metadata, MailChange::AnnounceAlarms { news }).await;
         // The worst alarms are those during which nothing can be stored.
-        if stored.is_err() && !notes.is_empty() && tell_at_once(mail, &notes).await? {
+        if stored.is_err() && !notes.is_empty() && tell_at_once(mail, &self.admins, &notes).await {
             self.told.extend(raised);
         }
         stored
+    }
+
+    /// Keeps what it knows if the read fails.
+    async fn read(&mut self, mail: &MailService) {
+        let read = mail
+            .metadata
+            .read_system_as_known_here(|view| Ok((query::mail_state(view)?.alarms, query::alarm_recipients(view)?)));
+        if let Ok(Ok((recorded, admins))) = timeout(READ_TIME_MAX, read).await {
+            self.recorded = recorded;
+            self.admins = admins;
+        }
     }
 
     /// Puts the alarms on record, so that their end is announced.
@@ -109,18 +129,20 @@ impl AlarmWatch {
     }
 }
 
-/// Mails the admins past the outbox. Returns false if the server takes no mail.
-async fn tell_at_once(mail: &MailService, notes: &[Note]) -> Result<bool> {
-    let Some(smtp) = &mail.options.smtp else { return Ok(false) };
-    for admin in mail.metadata.read_system_as_known_here(query::alarm_recipients).await? {
+/// Mails the admins past the outbox. Returns whether one of them was told: until then it is tried again, and no longer,
+/// because that one would get the mail at each look.
+async fn tell_at_once(mail: &MailService, admins: &[Recipient], notes: &[Note]) -> bool {
+    let Some(smtp) = &mail.options.smtp else { return false };
+    let mut is_told = false;
+    for admin in admins {
         let (address, id) = (admin.address_for(MailKind::Alarms).unwrap_or(""), format!("{:x}", fresh::random()));
-        match mail.send_notes(smtp, &admin, address, notes, 0, &id).await {
-            Ok(()) => {}
-            Err(Failure::Server(_)) => return Ok(false),
+        match mail.send_notes(smtp, admin, address, notes, None, &id).await {
+            Ok(()) => is_told = true,
+            Err(Failure::Server(_)) => break,
             Err(Failure::Deferred(why) | Failure::Refused(why)) => tracing::warn!(why, "an alarm was not mailed"),
         }
     }
-    Ok(true)
+    is_told
 }
 
 #[cfg(test)]

@@ -11,13 +11,14 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::{self, TokenHash};
 use onggi_cluster::metadata::mail::query::{self, Recipient};
-use onggi_cluster::metadata::mail::{MailChange, MailKind, MailLanguage};
+use onggi_cluster::metadata::mail::{MailChange, MailKind, MailLanguage, MailNote};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_mail::MailAddress;
 use onggi_mail::letter::{LINK_PAGE, Note};
 use onggi_storage_engine::env::spawn;
 use sha2::{Digest, Sha256};
 
+use crate::accounts::factors::SecondStep;
 use crate::accounts::identity::NewUser;
 use crate::accounts::{AccountError, Caller, Result, check_password, user_name};
 use crate::mail::{MailService, commit};
@@ -130,12 +131,14 @@ impl MailService {
     }
 
     /// Mails a link to the new address, or removes the present one. Where an address leads to a new password, this
-    /// needs the password: otherwise a stolen session would be enough to take the account.
+    /// needs the password and a second factor, if there is one: otherwise a stolen session would be enough to take the
+    /// account.
     pub async fn change_own_address(
         &self,
         caller: &Caller,
         address: Option<&str>,
         password: Secret,
+        second: SecondStep,
         from: IpAddr,
     ) -> Result<()> {
         let own = self.own_mail(caller).await?.recipient;
@@ -147,7 +150,7 @@ impl MailService {
             return Err(AccountError::Invalid(NO_SERVER));
         }
         if own.is_local {
-            self.accounts.check_own_password(caller, password, from).await?;
+            self.accounts.check_own_password(caller, password, second, from).await?;
         }
         let Some(address) = address else {
             self.set_address(own.user.id, None).await?;
@@ -188,7 +191,17 @@ impl MailService {
         self.accounts.forget_callers();
         used.map_err(of_refusal)?;
         audit(&name, from, action);
+        if kind == MailKind::Password
+            && let Err(error) = self.tell_of_new_password(user).await
+        {
+            tracing::warn!(%error, "cannot store the mail about a new password");
+        }
         Ok(())
+    }
+
+    async fn tell_of_new_password(&self, to: UserId) -> crate::Result<()> {
+        let note = MailNote { by: String::new(), sealed: self.seal(&Note::PasswordSet)? };
+        commit(&self.metadata, MailChange::QueueNote { to, kind: MailKind::PasswordSet, note }).await
     }
 }
 

@@ -71,7 +71,7 @@ impl MailService {
         let smtp = self.options.smtp.as_ref().ok_or("there is no mail server: set `mail.server`")?;
         let reader = Reader { user: "", language: MailLanguage::English, origin: &self.options.origin };
         let id = format!("{:x}", fresh::random());
-        match timeout(TEST_TIME_MAX, smtp.send(to, reader.letter(&[Note::Test], 0), &id)).await {
+        match timeout(TEST_TIME_MAX, smtp.send(to, reader.letter(&[Note::Test], None), &id)).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(Failure::Server(why) | Failure::Deferred(why) | Failure::Refused(why))) => Err(why),
             Err(_) => Err(format!("{}: no response within {} s", smtp.server(), TEST_TIME_MAX.as_secs())),
@@ -125,7 +125,9 @@ impl MailService {
                     }
                     Err(Failure::Server(problem)) => {
                         tracing::warn!(why = problem, "the mail server takes no mail; it is tried again");
-                        commit(&self.metadata, MailChange::ReportMailProblem { problem }).await?;
+                        if state.problem.as_ref() != Some(&problem) {
+                            commit(&self.metadata, MailChange::ReportMailProblem { problem }).await?;
+                        }
                         return Ok(false);
                     }
                 },
@@ -150,7 +152,8 @@ impl MailService {
         let notes: Option<Vec<Note>> = mail.notes.iter().map(|note| self.unseal(&note.sealed)).collect();
         let notes = notes.ok_or_else(|| Failure::Deferred(format!("{address}: the mail cannot be decrypted")))?;
         let id = format!("{:x}.{}", mail.number, notes.len() as u64 + mail.more);
-        self.send_notes(smtp, to, address, &notes, mail.more, &id).await
+        let unlisted = (mail.more > 0).then_some((mail.kind, mail.more));
+        self.send_notes(smtp, to, address, &notes, unlisted, &id).await
     }
 
     pub(super) async fn send_notes(
@@ -159,12 +162,12 @@ impl MailService {
         to: &Recipient,
         address: &str,
         notes: &[Note],
-        more: u64,
+        unlisted: Option<(MailKind, u64)>,
         id: &str,
     ) -> Result<(), Failure> {
         let parsed = MailAddress::parse(address).map_err(|why| Failure::Refused(why.to_owned()))?;
         let reader = Reader { user: &to.user.name, language: to.contact.language, origin: &self.options.origin };
-        smtp.send(&parsed, reader.letter(notes, more), id).await
+        smtp.send(&parsed, reader.letter(notes, unlisted), id).await
     }
 }
 

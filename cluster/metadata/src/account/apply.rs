@@ -64,6 +64,10 @@ pub(crate) fn update_user(
     if enabled.is_some() {
         person::overrule(draft, user)?;
     }
+    // Mailed links must not come back with the user.
+    if enabled == Some(false) {
+        crate::mail::apply::end_links(draft, user)?;
+    }
     record.enabled = enabled.unwrap_or(record.enabled);
     record.quota_bytes = quota_bytes.unwrap_or(record.quota_bytes);
     draft.put(SystemSpace.user(user), &record);

@@ -75,7 +75,7 @@ fn known(draft: &Draft<'_>, user: UserId) -> Decision<Recipient> {
 
 fn set_address(draft: &mut Draft<'_>, user: UserId, contact: ContactRecord, address: Option<String>) -> Decision<()> {
     if contact.address != address || address.is_none() {
-        MailKind::LINKS.into_iter().try_for_each(|kind| end_link(draft, user, kind))?;
+        end_links(draft, user)?;
     }
     draft.put(SystemSpace.contact(user), &ContactRecord { address, ..contact });
     Ok(())
@@ -111,6 +111,10 @@ fn put_link(
     Ok(())
 }
 
+pub(crate) fn end_links(draft: &mut Draft<'_>, user: UserId) -> Decision<()> {
+    MailKind::LINKS.into_iter().try_for_each(|kind| end_link(draft, user, kind))
+}
+
 fn end_link(draft: &mut Draft<'_>, user: UserId, kind: MailKind) -> Decision<()> {
     draft.delete_if_present(SystemSpace.mail_link(user, kind.number()))?;
     Ok(draft.delete_if_present(SystemSpace.queued_mail(user, kind.number()))?)
@@ -131,7 +135,7 @@ fn use_link(draft: &mut Draft<'_>, user: UserId, token: &TokenHash, password: Op
 
 pub(crate) fn delete_user(draft: &mut Draft<'_>, user: UserId) -> Decision<()> {
     draft.delete_if_present(SystemSpace.contact(user))?;
-    for kind in MailKind::LINKS.into_iter().chain(MailKind::NOTICES) {
+    for kind in MailKind::LINKS.into_iter().chain(MailKind::NOTICES).chain([MailKind::PasswordSet]) {
         end_link(draft, user, kind)?;
         draft.delete_if_present(SystemSpace.mail_budget(user, kind.number()))?;
     }

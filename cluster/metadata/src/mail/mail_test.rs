@@ -75,6 +75,17 @@ fn no_invitation_gives_a_user_away() {
 }
 
 #[test]
+fn who_reads_the_alarms_does_not_become_root() {
+    let (mut group, user) = (group(), UserId::ROOT);
+    let change = SetPassword { user, hash: hash(), ends_app_passwords: false, expected: None };
+    group.commit_system(SystemChange::SetPassword(change));
+    set_address(&mut group, user, ADDRESS);
+    let (kind, address, sealed) = (MailKind::Password, ADDRESS.to_owned(), Bytes::new());
+    let change = MailChange::SendMailLink { user, kind, address, sign_ins: Some(1), token: [1; 32], sealed };
+    assert_eq!(commit(&mut group, change), Outcome::Refused(Refusal::NoSuchMailLink));
+}
+
+#[test]
 fn what_ends_a_link() {
     let endings: [fn(&mut TestGroup); 7] = [
         |group| assert!(opens(group, 1)),
@@ -86,7 +97,9 @@ fn what_ends_a_link() {
             group.commit_system(SystemChange::SetPassword(change));
         },
         |group| {
-            group.commit_system(SystemChange::UpdateUser { user: ANN, enabled: Some(false), quota_bytes: None });
+            for enabled in [Some(false), Some(true)] {
+                group.commit_system(SystemChange::UpdateUser { user: ANN, enabled, quota_bytes: None });
+            }
         },
         |group| {
             group.commit_system(SystemChange::ChangePerson(PersonChange::Vouched {

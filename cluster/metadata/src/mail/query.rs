@@ -33,10 +33,13 @@ impl Recipient {
     pub fn may_have_link(&self, kind: MailKind) -> bool {
         let fits = match kind {
             MailKind::Invitation => self.is_local && self.contact.is_invited && self.sign_ins.is_none(),
-            // A user who has only access keys must not get a password this way.
-            MailKind::Password => self.is_local && self.sign_ins.is_some(),
+            // A user who has only access keys must not get a password this way. Nor must an admin: that address gets the
+            // alarms, so it is often a list or a pager.
+            MailKind::Password => self.is_local && self.sign_ins.is_some() && !self.user.admin,
             MailKind::Address => !self.contact.is_managed,
-            MailKind::Shares | MailKind::Uploads | MailKind::Mentions | MailKind::Alarms => false,
+            MailKind::Shares | MailKind::Uploads | MailKind::Mentions | MailKind::Alarms | MailKind::PasswordSet => {
+                false
+            }
         };
         fits && self.user.enabled
     }
