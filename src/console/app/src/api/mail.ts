@@ -1,5 +1,6 @@
 // API calls about mail: a person's own settings, mailed links, and those of administrators.
 import { call } from './http'
+import type { Second } from './session'
 
 export type MailLanguage = 'en' | 'ko'
 export type MailKind = 'shares' | 'uploads' | 'mentions' | 'alarms'
@@ -46,7 +47,7 @@ export interface Invitation {
 export const settings = () => call<MailSettings>('GET', '/account/mail')
 export const choose = (choice: { language?: MailLanguage; muted?: MailKind[] }) => call<MailSettings>('POST', '/account/mail', choice)
 /** An empty address removes the present one. */
-export const changeAddress = (address: string, password: string) => call<MailSettings>('POST', '/account/mail/address', { address, password })
+export const changeAddress = (address: string, password: string, second?: Second) => call<MailSettings>('POST', '/account/mail/address', { address, password, ...second })
 export const forgotten = (user: string) => call('POST', '/account/mail/forgotten', { user })
 export const openLink = (token: string) => call<MailLink>('POST', '/account/mail/link', { token })
 export const useLink = (token: string, password: string) => call('POST', '/account/mail/link/use', { token, password })

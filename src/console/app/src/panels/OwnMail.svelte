@@ -1,12 +1,16 @@
 <!-- The user's own mail address, language and kinds of mail. It shows nothing on a server that sends no mail. -->
 <script lang="ts">
+  import { offerOf, type Offer } from '../api/factors'
   import * as api from '../api/mail'
+  import type { Second } from '../api/session'
   import { session } from '../app/session.svelte'
   import { toasts } from '../app/toasts.svelte'
+  import SecondStep from '../factors/SecondStep.svelte'
   import { attempt } from '../folder/actions'
   import Button from '../ui/Button.svelte'
   import Card from '../ui/Card.svelte'
   import Choice from '../ui/Choice.svelte'
+  import Dialog from '../ui/Dialog.svelte'
   import Field from '../ui/Field.svelte'
   import Notice from '../ui/Notice.svelte'
   import ShortForm from '../ui/ShortForm.svelte'
@@ -17,6 +21,7 @@
   let settings = $state.raw<api.MailSettings>()
   let address = $state('')
   let password = $state('')
+  let offer = $state.raw<Offer | null>(null)
   let language = $state<api.MailLanguage>('en')
   let wanted = $state<api.MailKind[]>([])
 
@@ -28,11 +33,19 @@
     settings = found
   })
 
+  async function changeWith(second?: Second) {
+    settings = await api.changeAddress(address.trim(), password, second)
+    password = ''
+    offer = null
+  }
+
   const changeAddress = () =>
-    attempt(async () => {
-      settings = await api.changeAddress(address.trim(), password)
-      password = ''
-    })
+    attempt(() =>
+      changeWith().catch((error) => {
+        offer = offerOf(error)
+        if (!offer) throw error
+      }),
+    )
 
   const choose = () =>
     attempt(async () => {
@@ -65,6 +78,7 @@
     </ShortForm>
   </Card>
 {/if}
+{#if offer}<Dialog title={t('mail_set_address')} close={() => (offer = null)}><SecondStep first={offer} send={changeWith} /></Dialog>{/if}
 
 <style>
   p {
