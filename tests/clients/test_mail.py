@@ -21,6 +21,7 @@ from contract import Contract
 from drive_user import PASSWORD, administer, sign_in, sign_up
 from server import Server, free_ports
 from test_replication import wait_until
+from test_second_factor import Doors, error_of
 
 BINARY = Path(os.environ.get("ONGGI_BIN", ""))
 ORIGIN, SECRET, NEW = "https://drive.example", "the password of the relay", "another password of these tests"
@@ -37,7 +38,7 @@ class Relay:
         self.context = self.context_of(authority)
         mail = {
             "server": f"127.0.0.1:{self.port}", "security": security, "ca": folder / "relay.pem", "user": "onggi",
-            "password_file": self.password_file, "from": "Onggi <onggi@drive.example>", "web_origin": ORIGIN, "alarm_delay": "1s",
+            "password_file": self.password_file, "from": "Onggi <onggi@drive.example>", "web_origin": ORIGIN, "alarm_delay": "3s",
         }  # fmt: skip
         self.settings = [f"mail.{name}={value}" for name, value in mail.items()]
         self.start(self.context)
@@ -156,7 +157,8 @@ def test_an_invitation_and_a_forgotten_password(office):
 
     office.admin("user", "create", "program")
     office.admin("mail", "address", "program", "program@example.com")
-    answers = [office.forget(name) for name in ("nobody", "program", "owner", "Ann")]
+    office.admin("mail", "address", "root", "root@example.com")
+    answers = [office.forget(name) for name in ("nobody", "program", "owner", "root", "Ann")]
     assert {(answer.status_code, answer.text) for answer in answers} == {(204, "")}
     ended = office.relay.token("ann", 2)
     office.admin("mail", "address", "ann", "anna@example.com")
@@ -168,6 +170,27 @@ def test_an_invitation_and_a_forgotten_password(office):
     assert office.post(None, "/console/session", user="ann", password=NEW).status_code == 200
     office.settles()
     assert not office.relay.of("program")
+    assert not [mail for mail in office.relay.of("root") if "/mail#" in mail.get_content()]
+    office.admin("mail", "address", "root", "none")
+    assert office.relay.mail("anna", 2)["Subject"] == "Your password was changed"
+
+
+def test_mail_is_no_way_round_a_second_factor(office, tmp_path):
+    fay = office.hire("fay")
+    doors = Doors(fay.url, fay.ca_file, "fay")
+    _, codes = doors.enrol()
+
+    def drive(code, *command):
+        typed = [BINARY, "drive", "--home", tmp_path, *command, "--password-stdin"]
+        return subprocess.run(typed, input=f"{PASSWORD}\n{code}", capture_output=True, text=True, timeout=60, check=False).returncode == 0
+
+    assert drive(codes[0], "login", fay.url, "--user", "fay", "--ca", fay.ca_file)
+    assert [drive(code, "mail", "--address", "faye@example.com") for code in ("", codes[0], codes[1])] == [False, False, True]
+    pending = office.relay.token("faye", 1)
+    office.forget("fay")
+    assert [office.use(office.relay.token("fay", 1)), office.use(pending)] == [204, 400]
+    doors.password = NEW
+    assert error_of(doors.page()) == "second_factor_required"
 
 
 def test_people_change_their_address_with_the_password_and_a_confirmation(office, tmp_path):
@@ -212,7 +235,7 @@ def test_a_share_is_told_once_and_its_name_stays_text(office):
     assert len(office.relay.of("cleo")) == 1
 
 
-def test_a_server_that_is_down_loses_nothing(office):
+def test_a_server_that_is_down_loses_nothing(office, tmp_path):
     dora, _ = office.hire("dora"), office.hire("leaver")
     office.post(dora, "/files/create_folder", path="/inbox")
     link = {"token": office.post(dora, "/links/create", path="/inbox", role="drop").json()["url"].rsplit("/", 1)[1]}
@@ -225,6 +248,9 @@ def test_a_server_that_is_down_loses_nothing(office):
     wait_until("the status says why", lambda: str(office.relay.port) in (office.admin("mail", "status")["problem"] or ""))
     metrics = f"{office.server.web}/metrics"
     wait_until("a metric", lambda: re.search(r"^onggi_mail_late_seconds\S* [1-9]", requests.get(metrics, verify=str(dora.ca_file), timeout=60).text, re.MULTILINE))
+    (tmp_path / "key").write_text("5e" * 32)
+    office.admin("master-key", "change", str(tmp_path / "key"))
+    office.admin("master-key", "finish")
     office.server.restart()
     office.relay.start(office.relay.context)
     office.settles()
@@ -238,6 +264,10 @@ def test_a_server_that_is_down_loses_nothing(office):
         # The search index replaces its files meanwhile.
         with suppress(FileNotFoundError):
             assert path.stat().st_size >= 1 << 27 or token.encode() not in path.read_bytes(), path
+    for path in [office.server.log, *office.server.data_dir.rglob("*")]:
+        # The server goes on replacing its files.
+        with suppress(FileNotFoundError):
+            assert not (path.is_file() and path.stat().st_size < 1 << 27 and token.encode() in path.read_bytes()), path
 
 
 def test_a_refusal_is_shown_and_blocks_nothing(office):
@@ -279,15 +309,18 @@ def test_a_cluster_tells_its_admins_once_and_also_without_a_majority(tmp_path):
         first, second, third = cluster.members
         second.admin("mail", "address", "root", "root@example.com")
 
-        def told(line: str) -> int:
-            # A mail that is sent again has the same id.
-            return sum(text.count(line) for text in {mail["Message-ID"]: mail.get_content() for mail in relay.of("root")}.values())
+        def told(news: str) -> set[str]:
+            """Returns the times of this news. A mail may be sent twice, but then with the same time."""
+            return {time for mail in relay.of("root") for time in re.findall(rf"^Alarm {news}: OnggiNodeDown\s+(\S+)", mail.get_content(), re.MULTILINE)}
 
+        # It never comes back, so no stall of the machine can end its alarm.
         first.kill()
-        wait_until("the alarm", lambda: told("Alarm on host 1: OnggiNodeDown"))
-        first.start()
-        wait_until("its end", lambda: told("Alarm over on host 1: OnggiNodeDown"))
-        assert told("host 1: OnggiNodeDown") == 2
-        second.kill()
+        wait_until("the alarm", lambda: told("on host 1"))
+        wait_until("it has left the outbox", lambda: second.admin("mail", "status")["waiting"] == 0)
+        before = told("on host 3")
         third.kill()
-        wait_until("an alarm that cannot be stored", lambda: told("Alarm on host 1: OnggiNoMajority"))
+        wait_until("an alarm that cannot be stored", lambda: told("on host 3") - before)
+        assert (len(told("on host 1")), told("over on host 1")) == (1, set())
+        before = told("over on host 3")
+        third.start()
+        wait_until("its end", lambda: told("over on host 3") - before)
