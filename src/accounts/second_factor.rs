@@ -2,7 +2,7 @@
 
 use axum::extract::{Request, State};
 use axum::response::Response;
-use http::header::USER_AGENT;
+use http::header::{ORIGIN, USER_AGENT};
 use onggi_base::http::timestamp::iso_8601;
 use onggi_services::Secret;
 use onggi_services::accounts::factors::{FactorAction, FactorRequest, SecondStep};
@@ -158,12 +158,14 @@ pub async fn begin(
     request_body = ChangeFactors, security(()),
     responses((
         status = 200, description = "The change was made.", body = ChangedFactors,
-        headers(("Set-Cookie" = String, description = "After a first factor: a new session of the web page.")),
+        headers(("Set-Cookie" = String, description = "For a browser, after a first factor: a new session.")),
     )),
 )]
 pub async fn change(State(accounts): State<Accounts>, address: PeerAddress, request: Request) -> Result<Response> {
     request_body::refuse_other_sites(request.headers())?;
-    let device = console_session::name(text(request.headers(), USER_AGENT.as_str()));
+    // Browsers send `Origin` with every POST.
+    let is_browser = request.headers().contains_key(ORIGIN);
+    let browser = is_browser.then(|| console_session::name(text(request.headers(), USER_AGENT.as_str())));
     let ChangeFactors { ticket, action, otp, passkey, name, id, new_password } = request_body::json(request).await?;
     let action = match action {
         Action::AddAuthenticator => {
@@ -180,7 +182,7 @@ pub async fn change(State(accounts): State<Accounts>, address: PeerAddress, requ
         Action::NewRecoveryCodes => FactorAction::NewRecoveryCodes,
     };
     let new_password = new_password.map(Secret::new);
-    let asked = FactorRequest { ticket, action, new_password, device, address: address.ip() };
+    let asked = FactorRequest { ticket, action, new_password, browser, address: address.ip() };
     let changed = accounts.service.change_factors(asked).await?;
     let body = crate::json(&ChangedFactors { recovery_codes: changed.recovery_codes });
     Ok(match changed.session {

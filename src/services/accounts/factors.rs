@@ -10,6 +10,7 @@ use std::time::Duration;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::factor::{self, FactorChange, FactorsRecord, StoredPasskey};
 use onggi_cluster::metadata::account::{self, TokenHash, UserRecord};
+use onggi_cluster::metadata::backup;
 use onggi_cluster::metadata::outcome::Outcome;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_factors::passkey::{Assertion, Passkey, Site};
@@ -65,6 +66,7 @@ pub(super) enum Purpose {
 impl AccountService {
     /// Returns whether the user has a second factor or must have one. The password alone must then open nothing.
     pub async fn needs_second_factor(&self, user: UserId) -> Result<bool> {
+        self.require_whole_accounts().await?;
         Ok(self.metadata.read_system(move |view| factor::needs_second_factor(view, user)).await?)
     }
 
@@ -112,6 +114,7 @@ impl AccountService {
     /// Call this only after the password was right. A factor that appears later raises the `sign_ins` that were read
     /// with the password, so the sign-in is void.
     pub(super) async fn check_second(&self, user: &UserRecord, given: &SecondStep, purpose: Purpose) -> Result<()> {
+        self.require_whole_accounts().await?;
         let factors = self.factors(user.id).await?;
         let record = &factors.record;
         if !record.has_factor() {
@@ -134,6 +137,14 @@ impl AccountService {
             tracing::info!(target: "onggi::audit", user = %user.name, action = "use recovery code", "account changed");
         }
         Ok(())
+    }
+
+    /// A restore brings passwords before factors, and may be interrupted in between.
+    async fn require_whole_accounts(&self) -> Result<()> {
+        match self.metadata.read_system(backup::restore).await?.is_some_and(|restore| restore.has_accounts) {
+            true => Err(AccountError::Denied("nobody can sign in until the restore of the backup is finished")),
+            false => Ok(()),
+        }
     }
 
     fn offer(&self, user: UserId, record: &FactorsRecord, origin: &str) -> Result<Offer> {
@@ -171,7 +182,11 @@ impl AccountService {
         if !retry_after.is_zero() {
             return Err(AccountError::TooManyAttempts { retry_after });
         }
-        let secret = self.seals.open_secret(&secret_name(user), &app.sealed_secret)?;
+        let secret = self.seals.open_secret(&secret_name(user), &app.sealed_secret).map_err(|_| {
+            AccountError::Denied(
+                "the secret of your app was lost with the master key: use a recovery code or a passkey",
+            )
+        })?;
         let step = totp::step_of(&secret, &code, now_ms);
         Ok(Some(FactorChange::UseCode { user, revision: record.revision, step }))
     }

@@ -8,9 +8,10 @@ use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::factor::{
     AuthenticatorApp, FactorChange, FactorEdit, FactorsRecord, StoredPasskey,
 };
-use onggi_cluster::metadata::account::{self, SetPassword, UserRecord};
+use onggi_cluster::metadata::account::{self, SetPassword, UserRecord, iam};
 use onggi_factors::passkey::{Passkey, Site};
 use onggi_factors::totp;
+use onggi_storage_engine::format::Level;
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
 
@@ -66,8 +67,8 @@ pub struct FactorRequest {
     pub action: FactorAction,
     /// Only used if the ticket asks for it.
     pub new_password: Option<Secret>,
-    /// Name of the browser in the user's list of sign-ins.
-    pub device: String,
+    /// Name of the browser in the user's list of sign-ins. `None`: the client is no browser, and gets no session.
+    pub browser: Option<String>,
     pub address: IpAddr,
 }
 
@@ -81,6 +82,8 @@ pub struct ChangedFactors {
 impl AccountService {
     pub async fn begin_factor_change(&self, sign_in: SignIn) -> Result<BegunChange> {
         let (user, sign_ins) = self.prove_for_factors(&sign_in).await?;
+        // Here already, or a change would replace the password and then fail to add the factor.
+        self.metadata.require_level(Level(3)).await?;
         let record = self.factors(user.id).await?.record;
         let needs_new_password = !record.has_factor() && self.is_secret_of_key(user.id, &sign_in.password).await?;
         let (mut secret, mut challenge) = ([0; totp::SECRET_BYTES], [0; 32]);
@@ -104,7 +107,7 @@ impl AccountService {
     }
 
     pub async fn change_factors(&self, request: FactorRequest) -> Result<ChangedFactors> {
-        let FactorRequest { ticket, action, new_password, device, address } = request;
+        let FactorRequest { ticket, action, new_password, browser, address } = request;
         let ticket = self.seals.redeem_text(TICKET, &ticket)?;
         let ticket: Ticket = serde_json::from_slice(&ticket).map_err(|_| AccountError::Stale)?;
         let account = self.account(UserId(ticket.user)).await?.filter(|account| account.user.enabled);
@@ -127,9 +130,9 @@ impl AccountService {
             .await?;
         tracing::info!(target: "onggi::audit", user = %user.name, %address, action = what, "account changed");
         // If this fails, the user still needs the recovery codes, and can sign in again.
-        let session = match is_first {
-            true => self.open_console_under(user.id, sign_ins + 1, device, address).await.ok(),
-            false => None,
+        let session = match browser.filter(|_| is_first) {
+            Some(browser) => self.open_console_under(user.id, sign_ins + 1, browser, address).await.ok(),
+            None => None,
         };
         Ok(ChangedFactors { recovery_codes: codes, session })
     }
@@ -170,6 +173,7 @@ impl AccountService {
 
     /// Returns the new number of `sign_ins`.
     async fn part_password_from_key(&self, user: &UserRecord, new: Option<Secret>, sign_ins: u64) -> Result<u64> {
+        self.require_local_password(user.id).await?;
         let refused =
             || AccountError::PasswordRule("the password is the secret of an access key: choose another one".into());
         let new = new.ok_or_else(refused)?;
@@ -185,7 +189,12 @@ impl AccountService {
     }
 
     async fn is_secret_of_key(&self, user: UserId, password: &Secret) -> Result<bool> {
-        let keys = self.metadata.read_system(move |view| account::query::access_keys(view, user)).await?;
+        let keys = self.metadata.read_system(move |view| {
+            let mut keys = account::query::access_keys(view, user)?;
+            keys.extend(iam::limited_keys(view, user)?.into_iter().map(|limited| limited.key));
+            Ok(keys)
+        });
+        let keys = keys.await?;
         let mut secrets =
             keys.iter().filter_map(|key| self.seals.open_secret(&key.access_key, &key.sealed_secret).ok());
         Ok(secrets.any(|secret| bool::from(secret.as_slice().ct_eq(password.expose().as_bytes()))))

@@ -23,6 +23,8 @@ const byMessage: Record<string, string> = {
   'the password must not be empty': '비밀번호를 입력하세요.',
   'the password is the secret of an access key': '액세스 키의 비밀 키와 다른 비밀번호를 정하세요.',
   'the code does not match': '코드가 맞지 않습니다. 기기의 시계를 확인하세요.',
+  'the secret of your app was lost': '인증 앱의 비밀 키가 마스터 키와 함께 사라졌습니다. 복구 코드나 패스키를 사용하세요.',
+  'nobody can sign in until the restore': '복원이 끝날 때까지 로그인할 수 없습니다.',
   'you must have a second factor': '2단계 인증이 필수입니다. 먼저 다른 인증 수단을 추가하세요.',
   'the link has expired, or was used or replaced': '만료되었거나 이미 사용했거나 새 링크로 바뀐 링크입니다. 링크를 다시 요청하세요.',
   'this server sends no mail': '이 서버는 메일을 보내지 않습니다.',
