@@ -24,12 +24,22 @@ pub fn known(from_stdin: bool, user: &str) -> Result<String> {
 
 /// Reads the code of a second factor. On standard input, it is the line after the password.
 pub fn code(from_stdin: bool) -> Result<String> {
+    let missing = "the user has a second factor: put its code on the second line of standard input";
+    next_code(from_stdin, "Code from your authenticator app, or a recovery code: ", missing)
+}
+
+/// Reads the first code of a new authenticator app.
+pub fn first_code(from_stdin: bool) -> Result<String> {
+    next_code(from_stdin, "Code from the new app: ", "put a code of the new app on the next line of standard input")
+}
+
+fn next_code(from_stdin: bool, question: &str, missing: &str) -> Result<String> {
     let stdin = std::io::stdin();
     if !from_stdin || stdin.is_terminal() {
-        return typed("Code from your authenticator app, or a recovery code: ");
+        return typed(question);
     }
     let code = first_line(stdin.lock(), BYTES_MAX as u64).context("cannot read the code from standard input")?;
-    ensure!(!code.is_empty(), "the user has a second factor: put its code on the second line of standard input");
+    ensure!(!code.is_empty(), "{missing}");
     Ok(code)
 }
 

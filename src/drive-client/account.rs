@@ -12,18 +12,15 @@ use serde_json::Value;
 
 use super::client::{DriveClient, SignIn, Tokens, whole};
 
+// A user and their server, for commands that need no sign-in.
 #[derive(Debug, Args)]
-pub struct LoginArguments {
+pub struct UserAtServer {
     /// URL of a node's web listener
     #[arg(env = "ONGGI_ENDPOINT", default_value = "https://127.0.0.1:9001")]
     endpoint: String,
     /// Name of the user
     #[arg(long)]
     user: String,
-    /// Read the password from standard input instead of asking for it, and the code of a second factor from the next
-    /// line
-    #[arg(long)]
-    password_stdin: bool,
     /// PEM file with a certificate authority to trust, in addition to the system's [default: the one in the data
     /// directory]
     #[arg(long, value_name = "FILE", env = "ONGGI_CA")]
@@ -31,6 +28,16 @@ pub struct LoginArguments {
     /// Data directory of a node on this machine, whose certificate authority is trusted
     #[arg(long, value_name = "DIR", env = "ONGGI_DATA_DIR", default_value = "./onggi-data")]
     data_dir: PathBuf,
+}
+
+#[derive(Debug, Args)]
+pub struct LoginArguments {
+    #[command(flatten)]
+    who: UserAtServer,
+    /// Read the password from standard input instead of asking for it, and the code of a second factor from the next
+    /// line
+    #[arg(long)]
+    password_stdin: bool,
     /// Name of this machine in the list of devices and in the history of files [default: the host name]
     #[arg(long)]
     device: Option<String>,
@@ -49,18 +56,24 @@ pub fn home(given: Option<PathBuf>) -> Result<PathBuf> {
     Ok(home)
 }
 
-pub async fn login(home: &Path, arguments: LoginArguments, json: bool) -> Result<()> {
-    let LoginArguments { endpoint, user, password_stdin, ca, data_dir, device } = arguments;
+pub fn client_without_tokens(home: &Path, who: UserAtServer) -> Result<DriveClient> {
+    let UserAtServer { endpoint, user, ca, data_dir } = who;
     // The path is stored as an absolute one, because later commands may run in other directories.
     let authority = authority(ca, &working_data_dir(data_dir)).map(std::path::absolute).transpose();
     let sign_in = SignIn {
         endpoint: endpoint.trim_end_matches('/').to_owned(),
         authority: authority.context("cannot resolve the path of the certificate authority")?,
-        user: user.clone(),
+        user,
         access_token: String::new(),
         refresh_token: String::new(),
     };
-    let client = DriveClient::new(home, sign_in)?;
+    DriveClient::new(home, sign_in)
+}
+
+pub async fn login(home: &Path, arguments: LoginArguments, json: bool) -> Result<()> {
+    let LoginArguments { who, password_stdin, device } = arguments;
+    let client = client_without_tokens(home, who)?;
+    let user = client.user().to_owned();
     let password = password::known(password_stdin, &user)?;
     let device = device.or_else(machine_name).unwrap_or_else(|| "onggi drive".to_owned());
     let fields = [("grant_type", "password"), ("username", &user), ("password", &password), ("device", &device)];

@@ -143,6 +143,15 @@ impl DriveClient {
         self.call(&format!("{}{path}", self.endpoint), argument).await
     }
 
+    /// Like `call`, for an argument with a password or a code: 401 then does not mean that the token has expired, and
+    /// a repetition would count as another wrong guess.
+    pub async fn call_once<T: DeserializeOwned>(&self, path: &str, argument: &impl Serialize) -> Result<T> {
+        let (body, token) = (Bytes::from(serde_json::to_vec(argument)?), self.sign_in().access_token);
+        let headers = HeaderMap::from_iter([(CONTENT_TYPE, http::HeaderValue::from_static("application/json"))]);
+        let response = checked(self.attempt(&Method::POST, path, &headers, body, &token).await?).await?;
+        decode(&whole(response).await?)
+    }
+
     pub async fn json<T: DeserializeOwned>(
         &self,
         method: Method,

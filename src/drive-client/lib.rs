@@ -24,6 +24,7 @@ mod parallel_upload;
 mod report;
 mod rewind;
 mod search;
+mod second_factor;
 mod session;
 mod sharing;
 mod sync;
@@ -50,6 +51,8 @@ pub struct DriveArguments {
 enum Verb {
     /// Sign in to a drive
     Login(account::LoginArguments),
+    /// List or change your second factors
+    SecondFactor(second_factor::FactorArguments),
     #[command(flatten)]
     SignedIn(SignedIn),
 }
@@ -156,6 +159,7 @@ async fn execute(arguments: DriveArguments) -> Result<()> {
     let home = account::home(home)?;
     let verb = match verb {
         Verb::Login(login) => return account::login(&home, login, json).await,
+        Verb::SecondFactor(arguments) => return second_factor::run(&home, arguments, json).await,
         Verb::SignedIn(verb) => verb,
     };
     let mut client = DriveClient::signed_in(&home)?;

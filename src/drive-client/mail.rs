@@ -7,10 +7,10 @@ use http::{HeaderMap, Method};
 use onggi_client::{output, password};
 use serde_json::{Value, json};
 
-use super::client::{DriveClient, is_refused};
+use super::client::DriveClient;
+use super::second_factor::call_with_factor;
 
 const PATH: &str = "/account/mail";
-const ADDRESS_PATH: &str = "/account/mail/address";
 const KINDS: [&str; 4] = ["shares", "uploads", "mentions", "alarms"];
 
 #[derive(Debug, Args)]
@@ -46,15 +46,8 @@ pub async fn run(client: &DriveClient, arguments: MailArguments, json: bool) -> 
         let is_needed = now["needs_password"] == true;
         let password = is_needed.then(|| password::known(password_stdin, client.user())).transpose()?;
         let address = if address == "none" { "" } else { address.as_str() };
-        let mut change = json!({ "address": address, "password": password });
-        let changed: Result<Value> = client.call(ADDRESS_PATH, &change).await;
-        now = match changed {
-            Err(error) if is_refused(&error, "second_factor_required") => {
-                change["otp"] = Value::String(password::code(password_stdin)?);
-                client.call(ADDRESS_PATH, &change).await?
-            }
-            changed => changed?,
-        };
+        let change = json!({ "address": address, "password": password });
+        now = call_with_factor(client, "/account/mail/address", change, password_stdin).await?;
     }
     if json {
         return output::print_json(&now);

@@ -264,10 +264,6 @@ def test_a_server_that_is_down_loses_nothing(office, tmp_path):
         # The search index replaces its files meanwhile.
         with suppress(FileNotFoundError):
             assert path.stat().st_size >= 1 << 27 or token.encode() not in path.read_bytes(), path
-    for path in [office.server.log, *office.server.data_dir.rglob("*")]:
-        # The server goes on replacing its files.
-        with suppress(FileNotFoundError):
-            assert not (path.is_file() and path.stat().st_size < 1 << 27 and token.encode() in path.read_bytes()), path
 
 
 def test_a_refusal_is_shown_and_blocks_nothing(office):

@@ -6,6 +6,7 @@ import json
 import os
 import re
 import subprocess
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -14,7 +15,11 @@ import requests
 from cluster import Cluster
 from contract import Contract
 from drive_user import PASSWORD, administer, s3_of, sign_up
+from ldap_servers import PASSWORD as DIRECTORY_PASSWORD
+from ldap_servers import Slapd
 from server import Server, ca_file
+from test_ldap import Company
+from test_mail import Office
 
 BINARY = Path(os.environ["ONGGI_BIN"])
 VERIFIER = "v" * 43
@@ -60,6 +65,7 @@ class Doors:
         """Returns the app's secret and the recovery codes."""
         ticket = self.page(BEGIN).json()
         changed = self.change(ticket, "add_authenticator", otp=oathtool(ticket["secret"]), **more)
+        assert not changed.cookies, "only a browser gets a session"
         return ticket["secret"], changed.json()["recovery_codes"]
 
     def opens(self, **proof):
@@ -120,6 +126,9 @@ def test_the_password_alone_opens_no_door(server, tmp_path):
     assert error_of(ann.page(otp=codes[0])) == "wrong_second_factor"
 
     headers = {"Authorization": f"Bearer {ann.token(otp=codes[1]).json()['access_token']}"}
+    removal = {"address": "", "password": PASSWORD}
+    assert error_of(ann.ask("post", "/account/mail/address", json=removal, headers=headers)) == "second_factor_required"
+    assert ann.ask("post", "/account/mail/address", json=removal | {"otp": codes[3]}, headers=headers).ok
     change = {"old": PASSWORD, "new": "another password"}
     assert error_of(ann.ask("post", "/account/password", json=change, headers=headers)) == "second_factor_required"
     assert ann.ask("post", "/account/password", json=change | {"otp": codes[2]}, headers=headers).ok
@@ -148,6 +157,28 @@ def test_changes_take_a_fresh_proof_and_are_as_described(server):
     assert ben.page().ok
 
 
+def test_the_command_line_sets_up_and_changes_factors(server, tmp_path):
+    _, eve = person(server, "eve")
+    admin(server, "require", "eve")
+    command, where = [BINARY, "drive", "--home", tmp_path, "--json"], [eve.url, "--user", "eve", "--ca", eve.ca_file, "--password-stdin"]
+
+    def drive(*arguments, code=""):
+        return subprocess.run([*command, *arguments], input=f"{PASSWORD}\n{code}", text=True, capture_output=True, timeout=60, check=False)
+
+    pipes = dict.fromkeys(["stdin", "stdout", "stderr"], subprocess.PIPE)
+    with subprocess.Popen([*command, "second-factor", "add-app", *where], text=True, **pipes) as adding:
+        print(PASSWORD, file=adding.stdin, flush=True)
+        secret = adding.stderr.readline().split()[-1]
+        codes = json.loads(adding.communicate(oathtool(secret), timeout=60)[0])["recovery_codes"]
+    assert drive("login", *where, code=codes[0]).returncode == 0
+    assert "wrong_second_factor" in drive("second-factor", "new-codes", "--password-stdin", code=codes[0]).stderr
+    new = json.loads(drive("second-factor", "new-codes", "--password-stdin", code=codes[1]).stdout)["recovery_codes"]
+    admin(server, "waive", "eve")
+    assert json.loads(drive("second-factor", "list").stdout)["recovery_codes"] == 10
+    assert drive("second-factor", "remove-app", "--password-stdin", code=new[0]).returncode == 0
+    assert eve.page().ok
+
+
 @pytest.mark.parametrize(("name", "whom"), [("cy", "cy"), ("dee", "--all")])
 def test_admins_demand_and_reset(server, name, whom):
     user, doors = person(server, name)
@@ -166,6 +197,34 @@ def test_admins_demand_and_reset(server, name, whom):
     finally:
         admin(server, "waive", whom)
     assert doors.page().ok
+
+
+def test_a_mailed_link_sets_the_password_and_keeps_the_factor(tmp_path):
+    with ExitStack() as stack:
+        office = Office(tmp_path, stack)
+        fay = Doors(office.server.web, office.hire("fay").ca_file, "fay")
+        _, codes = fay.enrol()
+        office.forget("fay")
+        fay.password = "chosen by the link"
+        assert office.use(office.relay.token("fay", 1), fay.password) == 204
+        fay.check_closed("second_factor_required")
+        assert fay.page(otp=codes[0]).ok
+
+
+def test_the_password_of_a_directory_is_not_enough_either(tmp_path):
+    with ExitStack() as stack:
+        slapd = Slapd(tmp_path)
+        stack.callback(slapd.stop)
+        slapd.found()
+        slapd.group("staff", slapd.hire("gus"))
+        company = Company(tmp_path, stack, slapd)
+        admin(company.server, "require", "--all")
+        gus = Doors(company.server.web, company.ca, "gus", DIRECTORY_PASSWORD)
+        gus.check_closed("enrolment_required")
+        _, codes = gus.enrol()
+        gus.check_closed("second_factor_required")
+        assert company.assume("gus") == 403
+        assert gus.page(otp=codes[0]).ok
 
 
 def test_root_parts_its_password_from_its_key_and_can_be_recovered(server):

@@ -142,6 +142,7 @@ impl Call {
             password: Secret::new(self.required("LDAPPassword")?),
             device: String::new(),
             client: String::new(),
+            second: Default::default(),
             // Clients whose address only a proxy knows share one budget of attempts.
             address: source.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
         };
