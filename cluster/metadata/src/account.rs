@@ -6,6 +6,7 @@ pub mod factor;
 pub mod iam;
 pub mod person;
 pub mod query;
+pub mod space;
 pub mod team;
 
 use std::fmt;

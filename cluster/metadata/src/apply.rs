@@ -125,6 +125,7 @@ fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decisio
         SystemChange::CreateUser { name, admin, quota_bytes } => {
             account::apply::create_user(draft, name, *admin, *quota_bytes)
         }
+        SystemChange::CreateSpace { name, quota_bytes } => account::space::create(draft, name, *quota_bytes),
         SystemChange::UpdateUser { user, enabled, quota_bytes } => {
             account::apply::update_user(draft, *user, *enabled, *quota_bytes)
         }

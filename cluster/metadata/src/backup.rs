@@ -104,6 +104,7 @@ pub fn kept(key: &SystemKey) -> Kept {
         SystemKey::Cluster
         | SystemKey::User(_)
         | SystemKey::UserName { .. }
+        | SystemKey::TeamSpace(_)
         | SystemKey::Team(_)
         | SystemKey::TeamName { .. }
         | SystemKey::TeamMember { .. }

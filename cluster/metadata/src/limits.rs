@@ -124,7 +124,7 @@ static TABLE: &[Row] = &[
     row(
         "the user name",
         characters(USER_NAME_CHARACTERS),
-        &["CreateUser.name", "MirroredUser.name", "Vouched.name", "CreateKeyAsAdmin.maker"],
+        &["CreateUser.name", "CreateSpace.name", "MirroredUser.name", "Vouched.name", "CreateKeyAsAdmin.maker"],
     ),
     row(
         "the access key",

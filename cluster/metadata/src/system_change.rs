@@ -31,6 +31,9 @@ pub enum SystemChange {
     InitializeCluster { cluster_name: String, root_key: AccessKeyRecord },
     #[tag(2)]
     CreateUser { name: String, admin: bool, quota_bytes: Option<u64> },
+    /// Needs format level 3. Creates a user that nobody signs in as.
+    #[tag(155)]
+    CreateSpace { name: String, quota_bytes: Option<u64> },
     #[tag(3)]
     UpdateUser { user: UserId, enabled: Option<bool>, quota_bytes: Option<Option<u64>> },
     /// Also removes the user's access keys. Refused for the root user, and while the user owns a bucket name.

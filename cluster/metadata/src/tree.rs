@@ -428,6 +428,9 @@ pub enum MemberRole {
     Viewer,
     #[tag(2)]
     Editor,
+    /// Needs format level 3. Only for the root of a team space.
+    #[tag(3)]
+    Manager,
 }
 
 /// Where a user finds a folder of somebody else. It gives no access.

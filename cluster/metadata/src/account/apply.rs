@@ -5,7 +5,7 @@
 use crate::account::iam::{KeyRights, LimitedKeyRecord};
 use crate::account::{
     AccessKeyRecord, ClusterRecord, GrantKind, GrantRecord, KeyMakerRecord, PasswordRecord, RenewGrant, ReplacedToken,
-    SetPassword, TouchGrant, UserRecord, iam, person, query, team,
+    SetPassword, TouchGrant, UserRecord, iam, person, query, space, team,
 };
 use crate::apply::{Decision, Draft};
 use crate::backup;
@@ -98,6 +98,7 @@ pub(crate) fn delete_user(draft: &mut Draft<'_>, user: UserId) -> Decision<Outco
     if !draft.exists(&SystemSpace.notified_user(user))? {
         draft.delete_if_present(SystemSpace.spread_keys(user))?;
     }
+    draft.delete_if_present(SystemSpace.team_space(user))?;
     draft.delete(SystemSpace.user(user));
     draft.delete(SystemSpace.user_name(&record.name));
     Ok(Outcome::Done)
@@ -111,7 +112,7 @@ fn delete_keys(draft: &mut Draft<'_>, user: UserId) -> Decision<bool> {
 }
 
 pub(crate) fn create_access_key(draft: &mut Draft<'_>, key: &AccessKeyRecord) -> Decision<Outcome> {
-    if !draft.exists(&SystemSpace.user(key.user))? {
+    if !space::is_person(draft.view(), key.user)? {
         return Err(Refusal::NoSuchUser.into());
     }
     if query::is_key_taken(draft.view(), &key.access_key)? {
@@ -176,7 +177,7 @@ pub(crate) fn remove_key(draft: &mut Draft<'_>, key: &AccessKeyRecord) {
 
 pub(crate) fn set_password(draft: &mut Draft<'_>, change: &SetPassword) -> Decision<Outcome> {
     let key = SystemSpace.password(change.user);
-    if !draft.exists(&SystemSpace.user(change.user))? {
+    if !space::is_person(draft.view(), change.user)? {
         return Err(Refusal::NoSuchUser.into());
     }
     let standing: Option<PasswordRecord> = draft.get(&key)?;

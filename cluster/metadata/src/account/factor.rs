@@ -204,7 +204,7 @@ fn edited(before: &FactorsRecord, edit: &FactorEdit, recovery_codes: &[TokenHash
 
 /// Other regions are told, because they get the password only of a user who needs no factor.
 fn store(draft: &mut Draft<'_>, user: UserId, own: &FactorsRecord, ends_sign_ins: bool) -> Decision<Outcome> {
-    if !draft.exists(&SystemSpace.user(user))? {
+    if !super::space::is_person(draft.view(), user)? {
         return Err(Refusal::NoSuchUser.into());
     }
     if ends_sign_ins {

@@ -15,7 +15,7 @@ pub use list::{IdentityPage, ListIdentities, list_identities, list_linked};
 
 use std::collections::BTreeSet;
 
-use super::{AccessKeyRecord, KeyMakerRecord, apply, query};
+use super::{AccessKeyRecord, KeyMakerRecord, apply, query, space};
 use crate::apply::{Decision, Draft};
 use crate::error::Result;
 use crate::field::{Field, Record};
@@ -200,7 +200,7 @@ pub(crate) fn change_iam_user(
 ) -> Decision<Outcome> {
     let standing = iam_user(draft.view(), account, name)?;
     if let IamChange::Create { path, id, tags, description, kind, policies } = change {
-        if !draft.exists(&SystemSpace.user(account))? {
+        if !space::is_person(draft.view(), account)? {
             return Err(Refusal::NoSuchUser.into());
         }
         if standing.is_some() {
@@ -330,7 +330,7 @@ impl IamUserRecord {
 
 pub(crate) fn create_limited_key(draft: &mut Draft<'_>, limited: &LimitedKeyRecord) -> Decision<Outcome> {
     let LimitedKeyRecord { key, rights, .. } = limited;
-    if !draft.exists(&SystemSpace.user(key.user))? {
+    if !space::is_person(draft.view(), key.user)? {
         return Err(Refusal::NoSuchUser.into());
     }
     if let Some(name) = rights.iam_user()

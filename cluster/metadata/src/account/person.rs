@@ -119,6 +119,7 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &PersonChange) -> Decision<O
 
 fn add(draft: &mut Draft<'_>, subject: &str, name: &str, quota: Option<u64>, adopts: bool) -> Decision<PersonRecord> {
     let user = match draft.get::<UserId>(&SystemSpace.user_name(name))? {
+        Some(user) if super::space::is_space(draft.view(), user)? => return Err(Refusal::UserExists.into()),
         Some(user) if adopts && user != UserId::ROOT && !draft.exists(&SystemSpace.person(user))? => user,
         _ => apply::add_user(draft, name, false, quota)?,
     };

@@ -211,7 +211,7 @@ pub(super) fn leave_all(draft: &mut Draft<'_>, user: UserId) -> Decision<()> {
 }
 
 fn check_user(draft: &Draft<'_>, user: UserId) -> Decision<()> {
-    match draft.exists(&SystemSpace.user(user))? {
+    match super::space::is_person(draft.view(), user)? {
         true => Ok(()),
         false => Err(Refusal::NoSuchUser.into()),
     }

@@ -35,6 +35,7 @@ macro_rules! measure {
 
 pub(super) fn measure(bed: &mut Bed) {
     of_accounts(bed);
+    of_spaces(bed);
     of_teams(bed);
     of_cluster(bed);
     of_mail(bed);
@@ -79,6 +80,17 @@ fn of_accounts(bed: &mut Bed) {
         person::of_directory(view);
         iam::limited_keys(view, ANN);
         iam::attachments(view, ANN, &["policy/all".to_owned()]);
+    }
+}
+
+fn of_spaces(bed: &mut Bed) {
+    measure! { bed, view, FLAT:
+        account::space::is_space(view, ANN);
+        account::space::is_person(view, ANN);
+    }
+    measure! { bed, view, LINEAR:
+        account::space::people(view);
+        account::space::spaces(view);
     }
 }
 

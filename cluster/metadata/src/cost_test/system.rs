@@ -113,6 +113,7 @@ pub(super) fn measure(bed: &mut Bed) {
     iam(bed);
     teams(bed);
     accounts(bed);
+    bed.flat(SystemChange::CreateSpace { name: "space".to_owned(), quota_bytes: None });
     buckets(bed);
     regions(bed);
     nodes(bed);

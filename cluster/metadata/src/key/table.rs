@@ -385,6 +385,8 @@ keys! {
         0x74 team_share = TeamShare { team: UserId, by: UserId, folder: EntryId },
             team_shares(team: UserId),
             team_shares_by(team: UserId, by: UserId);
+        /// A mark: the user is a team space.
+        0x78 team_space = TeamSpace(UserId);
         /// `PersonRecord`
         0x23 person = Person(UserId), persons();
         /// `UserId` of the person whom an identity provider knows under this name.

@@ -87,7 +87,7 @@ fn invited_user(draft: &mut Draft<'_>, name: &str, admin: bool, quota_bytes: Opt
     let Some(user) = draft.get::<UserId>(&SystemSpace.user_name(name))? else {
         return account::apply::add_user(draft, name, admin, quota_bytes);
     };
-    let invited = known(draft, user)?;
+    let invited = query::recipient(draft.view(), user)?.ok_or(Refusal::UserExists)?;
     if !invited.may_have_link(MailKind::Invitation) {
         return Err(Refusal::UserExists.into());
     }

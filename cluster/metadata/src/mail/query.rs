@@ -46,6 +46,9 @@ impl Recipient {
 }
 
 pub fn recipient(view: &dyn MetadataView, id: UserId) -> Result<Option<Recipient>> {
+    if account::space::is_space(view, id)? {
+        return Ok(None);
+    }
     let Some(user) = account::query::user(view, id)? else { return Ok(None) };
     let contact = record(view, &SystemSpace.contact(id))?.unwrap_or_default();
     let sign_ins = account::query::password(view, id)?.map(|password| password.sign_ins);

@@ -26,6 +26,7 @@ pub(crate) fn concerns_accounts(change: &SystemChange) -> bool {
     matches!(
         change,
         SystemChange::CreateUser { .. }
+            | SystemChange::CreateSpace { .. }
             | SystemChange::UpdateUser { .. }
             | SystemChange::DeleteUser { .. }
             | SystemChange::CreateAccessKey { .. }

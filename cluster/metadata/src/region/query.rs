@@ -5,7 +5,7 @@ use std::ops::{ControlFlow, RangeInclusive};
 
 use onggi_storage_engine::format::Record;
 
-use crate::account::UserRecord;
+use crate::account::{UserRecord, space};
 use crate::error::Result;
 use crate::id::{ClusterId, UserId};
 use crate::key::{self, Key, SystemKey, SystemSpace};
@@ -58,9 +58,10 @@ pub fn told_regions(view: &dyn MetadataView) -> Result<Vec<(String, RegionAccoun
     Ok(told)
 }
 
-/// Whether the user follows to other regions. Administrators do not, nor do users whose home is a region on record.
+/// Whether the user follows to other regions. Administrators do not, nor do users whose home is a region on record, nor
+/// spaces, whose members would stay behind.
 pub fn follows(view: &dyn MetadataView, user: &UserRecord) -> Result<bool> {
-    if user.admin {
+    if user.admin || space::is_space(view, user.id)? {
         return Ok(false);
     }
     Ok(match home_of(view, user.id)? {

@@ -10,6 +10,7 @@ use crate::field::{Field, Record};
 use crate::id::{EntryId, UserId};
 use crate::key::TreeSpace;
 use crate::outcome::{Outcome, Refusal};
+use crate::tree::MemberRole;
 use crate::tree::apply::draft::TreeDraft;
 use crate::tree::command::At;
 use crate::tree::query::SharedFolder;
@@ -114,7 +115,7 @@ fn bytes_of(tree: &TreeDraft<'_, '_>, author: UserId) -> Result<u64> {
 
 // ---- changes ----
 
-/// Members of every role comment on the files that they see. Only the owner deletes the comments of others.
+/// Members of every role comment on the files that they see. Only owners and managers delete the comments of others.
 pub(crate) fn admit(
     tree: &TreeDraft<'_, '_>,
     folder: &SharedFolder,
@@ -122,7 +123,9 @@ pub(crate) fn admit(
     change: &CommentChange,
 ) -> Decision<()> {
     folder.find(tree.bucket.draft.view(), &At::Entry(file))?.ok_or(Refusal::NoSuchEntry)?;
-    if let CommentChange::DeleteComment { number } = change {
+    if let CommentChange::DeleteComment { number } = change
+        && folder.member().role != MemberRole::Manager
+    {
         own(tree, file, *number)?;
     }
     Ok(())

@@ -49,7 +49,7 @@ impl SharedFolder {
 
     /// An editor may also see the history.
     pub fn is_editor(&self) -> bool {
-        self.member.role == MemberRole::Editor
+        self.member.role != MemberRole::Viewer
     }
 
     pub fn member(&self) -> MemberRecord {
