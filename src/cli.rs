@@ -22,6 +22,7 @@ mod region;
 mod scrub;
 mod second_factor;
 pub mod server;
+mod space;
 mod status;
 mod team;
 mod token;

@@ -12,6 +12,7 @@ mod rate_limit;
 mod region;
 pub mod second_factor;
 mod setup;
+pub mod space;
 mod team;
 
 use serde::{Deserialize, Serialize};

@@ -17,6 +17,7 @@ pub(crate) mod outboxes;
 pub(crate) mod rate_limits;
 pub(crate) mod regions;
 pub(crate) mod second_factor;
+pub(crate) mod spaces;
 pub(crate) mod storage;
 pub(crate) mod teams;
 pub(crate) mod users;

@@ -30,6 +30,7 @@ use crate::operations::notification_targets::{
 };
 use crate::operations::outboxes::{compare_outbox, list_outboxes, replay, resync};
 use crate::operations::regions::{add_region, create_region_token, list_regions, remove_region, update_region};
+use crate::operations::spaces;
 use crate::operations::storage::{confirm_clock, scrub_status, start_scrub, status};
 use crate::operations::teams;
 use crate::operations::users::{create_user, delete_user, hand_over, list_users, update_user};
@@ -98,6 +99,11 @@ impl AdminApi {
             .route(&path("/teams/{name}"), delete(teams::delete))
             .route(&path("/teams/{name}/members"), get(teams::members).post(teams::add))
             .route(&path("/teams/{name}/members/{user}"), delete(teams::remove))
+            .route(&path("/spaces"), get(spaces::list).post(spaces::create))
+            .route(&path("/spaces/{name}"), delete(spaces::delete).patch(spaces::update))
+            .route(&path("/spaces/{name}/members"), get(spaces::members).post(spaces::add))
+            .route(&path("/spaces/{name}/members/{user}"), delete(spaces::remove))
+            .route(&path("/spaces/{name}/teams/{team}"), delete(spaces::remove_team))
             .route(&path("/encryption-keys"), get(encryption_keys::list).post(encryption_keys::create))
             .route(&path("/encryption-keys/{name}"), delete(encryption_keys::delete).patch(encryption_keys::update))
             .route(&path("/encryption-keys/{name}/rotate"), post(encryption_keys::rotate))

@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 
 use crate::cli::{
     apply, bucket, clock, cluster, encryption_key, group, key, ldap, limit, lost, mail, master_key, node,
-    notification_target, region, scrub, status, team, token, trace, user,
+    notification_target, region, scrub, space, status, team, token, trace, user,
 };
 use onggi_base::config::tls::authority_path;
 use onggi_client::connection::ConnectionArguments;
@@ -27,6 +27,9 @@ enum Noun {
     /// Manage teams and their members
     #[command(subcommand)]
     Team(team::TeamCommand),
+    /// Manage team spaces, which are drives that belong to no person
+    #[command(subcommand)]
+    Space(space::SpaceCommand),
     /// Manage the access keys of users
     #[command(subcommand)]
     Key(key::KeyCommand),
@@ -108,6 +111,7 @@ pub async fn run(arguments: AdminArguments) -> anyhow::Result<()> {
     match noun {
         Noun::User(command) => user::run(&client, command, json).await,
         Noun::Team(command) => team::run(&client, command, json).await,
+        Noun::Space(command) => space::run(&client, command, json).await,
         Noun::Key(command) => key::run(&client, command, json).await,
         Noun::Ldap(command) => ldap::run(&client, command, json).await,
         Noun::EncryptionKey(command) => encryption_key::run(&client, command, json).await,

@@ -40,7 +40,7 @@ pub struct DriveArguments {
     /// Print JSON instead of tables, and errors as one line of JSON on standard error
     #[arg(long, global = true)]
     pub json: bool,
-    /// Work in a folder or file that another user shares with you, named as `shared` lists it. All paths are relative to it
+    /// Work in a team space, or in a shared folder or file, named as `shared` lists it. All paths are relative to it
     #[arg(long = "in", global = true, value_name = "OWNER/FOLDER")]
     shared_folder: Option<String>,
     #[command(subcommand)]
@@ -89,7 +89,7 @@ enum SignedIn {
     /// Give a folder to another user, with its history, links and members
     Give {
         path: String,
-        /// The new owner, who must accept unless you are an admin
+        /// The new owner: a team space, or a user, who must accept unless you are an admin
         #[arg(long, value_name = "USER")]
         to: String,
     },
@@ -120,7 +120,7 @@ enum SignedIn {
     },
     /// Share a file or folder by link, or with another user or a team
     Share(sharing::ShareArguments),
-    /// List the folders and files that other users share with you
+    /// List your team spaces, and the folders and files that other users share with you
     Shared,
     /// List the users and teams that a folder or file is shared with
     Members { path: String },

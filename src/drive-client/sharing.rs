@@ -24,7 +24,7 @@ pub struct ShareArguments {
     /// Share it with everybody in this team
     #[arg(long, value_name = "TEAM", conflicts_with_all = ["with", "expires", "password", "password_stdin", "max_downloads"])]
     with_team: Option<String>,
-    /// Permission: for links, view, edit, or drop (upload only); for users and teams, viewer or editor
+    /// Permission: for links, view, edit, or drop (upload only); for users and teams, viewer, editor or manager
     #[arg(long, value_enum, default_value_t = Role::View)]
     role: Role,
     /// Expiry of the link: a duration like 7d, or a time like 2026-12-24T18:00:00Z
@@ -48,6 +48,7 @@ enum Role {
     #[value(alias = "editor")]
     Edit,
     Drop,
+    Manager,
 }
 
 pub async fn share(client: &DriveClient, arguments: ShareArguments, json: bool) -> Result<()> {
@@ -80,6 +81,7 @@ fn member_role(role: Role) -> Result<&'static str> {
     match role {
         Role::View => Ok("viewer"),
         Role::Edit => Ok("editor"),
+        Role::Manager => Ok("manager"),
         Role::Drop => bail!("the role `drop` is only for links: share with a user or team as viewer or editor"),
     }
 }
@@ -132,25 +134,35 @@ struct SharedFolder {
     root: String,
     name: String,
     owner: String,
+    #[serde(default, skip_serializing)]
+    space: bool,
     role: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     team: Option<String>,
     since: String,
-    /// `folder` or `file`.
+    /// `space`, `folder` or `file`.
     #[serde(rename = "type", skip_deserializing)]
     kind: &'static str,
 }
 
+impl SharedFolder {
+    /// Returns its name for `--in`.
+    fn label(&self) -> String {
+        if self.space { self.name.clone() } else { format!("{}/{}", self.owner, self.name) }
+    }
+}
+
 async fn shared_with_me(client: &DriveClient) -> Result<Vec<SharedFolder>> {
     let SharedFolders { folders, files } = client.call("/shared/list", &json!({})).await?;
+    let (spaces, folders): (Vec<SharedFolder>, Vec<SharedFolder>) = folders.into_iter().partition(|one| one.space);
     let of_kind = |all: Vec<SharedFolder>, kind| all.into_iter().map(move |shared| SharedFolder { kind, ..shared });
-    Ok(of_kind(folders, "folder").chain(of_kind(files, "file")).collect())
+    Ok(of_kind(spaces, "space").chain(of_kind(folders, "folder")).chain(of_kind(files, "file")).collect())
 }
 
 /// Returns `OWNER/NAME` for the root ID of each shared folder and file.
 pub async fn names_of_roots(client: &DriveClient) -> Result<HashMap<String, String>> {
     let shared = shared_with_me(client).await?;
-    Ok(shared.into_iter().map(|shared| (shared.root, format!("{}/{}", shared.owner, shared.name))).collect())
+    Ok(shared.into_iter().map(|shared| (shared.root.clone(), shared.label())).collect())
 }
 
 /// Returns whether the client is in a shared folder that the user may only read.
@@ -213,7 +225,7 @@ pub async fn shared(client: &DriveClient, json: bool) -> Result<()> {
         return output::print_json(&folders);
     }
     let row = |folder: &SharedFolder| {
-        let name = format!("{}/{}", folder.owner, folder.name);
+        let name = folder.label();
         vec![name, folder.kind.to_owned(), folder.role.clone(), folder.since.clone(), folder.root.clone()]
     };
     let rows: Vec<_> = folders.iter().map(row).collect();
@@ -224,11 +236,12 @@ pub async fn shared(client: &DriveClient, json: bool) -> Result<()> {
 /// Returns the root ID of a shared folder or file. `folder` is `OWNER/NAME`, as listed by `shared`, or the root ID itself.
 pub async fn root_of(client: &DriveClient, folder: &str) -> Result<String> {
     let folders = shared_with_me(client).await?;
-    let is_named =
-        |shared: &&SharedFolder| shared.root == folder || format!("{}/{}", shared.owner, shared.name) == folder;
+    let is_named = |shared: &&SharedFolder| shared.root == folder || shared.label() == folder;
     let (owner, name) = folder.split_once('/').unwrap_or_default();
-    let is_alike =
-        |shared: &&SharedFolder| user_name::is_same(&shared.owner, owner) && folded(&shared.name) == folded(name);
+    let is_alike = |shared: &&SharedFolder| match shared.space {
+        true => user_name::is_same(&shared.name, folder),
+        false => user_name::is_same(&shared.owner, owner) && folded(&shared.name) == folded(name),
+    };
     let mut named: Vec<&SharedFolder> = folders.iter().filter(is_named).collect();
     if named.is_empty() {
         named = folders.iter().filter(is_alike).collect();

@@ -43,7 +43,7 @@ pub async fn list(client: &DriveClient, json: bool) -> Result<()> {
 }
 
 async fn all(client: &DriveClient) -> Result<Vec<Value>> {
-    let answer: Value = client.call("/transfers/list", &json!({})).await?;
+    let answer: Value = client.call_outside("/transfers/list", &json!({})).await?;
     Ok(answer["transfers"].as_array().cloned().unwrap_or_default())
 }
 

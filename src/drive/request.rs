@@ -11,14 +11,16 @@ use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::request::Parts;
 use http::{HeaderMap, StatusCode, Uri};
 use onggi_base::admission::ticket;
+use onggi_cluster::id::EntryId;
 use onggi_cluster::metadata::outcome::Refusal;
+use onggi_cluster::metadata::tree::MemberRole;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_services::accounts::{AccountError, Caller};
 use onggi_services::drive::actor::Actor;
 use onggi_services::drive::name;
 use onggi_services::drive::session::Pieces;
 use onggi_services::drive::shares::SharedRoot;
-use onggi_services::{BoxError, Error};
+use onggi_services::{BoxError, Error, Principal};
 use onggi_web::auth::{self, AuthError};
 pub use onggi_web::headers::{Origin, origin, text};
 use serde::Deserialize;
@@ -34,6 +36,7 @@ use crate::text_form;
 const DOCUMENT_BYTES_MAX: usize = 1 << 20;
 /// A request in progress counts against the limit on concurrent requests.
 const DOCUMENT_TIME_MAX: Duration = Duration::from_secs(30);
+const NO_APP_PASSWORD: &str = "an app password is not sufficient for this: sign in";
 
 /// The caller, in their own drive. Authenticated before the handler runs and before any of the body is read.
 pub struct OwnDrive(pub Actor);
@@ -103,10 +106,71 @@ impl FromRequestParts<DriveApi> for OwnDriveNoAppPassword {
         let caller = auth::authenticate(api.accounts(), parts).await?;
         refuse_root(&parts.uri)?;
         if !caller.may_manage_account() {
-            return Err(AccountError::Denied("an app password is not sufficient for this: sign in").into());
+            return Err(AccountError::Denied(NO_APP_PASSWORD).into());
         }
         Ok(Self(Actor::new(caller.principal, caller.device)))
     }
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct SpaceRoot {
+    /// A team space, as in `/shared/list`. Default: your own drive.
+    root: Option<String>,
+}
+
+/// The caller, in their own drive or, as a member of any role, in the team space that `root` names.
+pub struct OwnDriveOrSpace(pub Actor);
+
+impl FromRequestParts<DriveApi> for OwnDriveOrSpace {
+    type Rejection = Response;
+
+    async fn from_request_parts(parts: &mut Parts, api: &DriveApi) -> std::result::Result<Self, Response> {
+        let caller = auth::authenticate(api.accounts(), parts).await.map_err(AuthError::into_response)?;
+        enter_space(api, caller, &parts.uri).await.map(Self).map_err(DriveError::into_response)
+    }
+}
+
+/// The caller, in their own drive or as the owner of the team space that `root` names and they manage.
+pub struct ManagedDrive(pub Actor);
+
+impl FromRequestParts<DriveApi> for ManagedDrive {
+    type Rejection = Response;
+
+    async fn from_request_parts(parts: &mut Parts, api: &DriveApi) -> std::result::Result<Self, Response> {
+        let caller = auth::authenticate(api.accounts(), parts).await.map_err(AuthError::into_response)?;
+        manage(api, caller, &parts.uri).await.map(Self).map_err(DriveError::into_response)
+    }
+}
+
+/// Like `ManagedDrive`, unless authenticated by an app password. The principal is the caller's own.
+pub struct ManagedDriveNoAppPassword(pub Actor, pub Principal);
+
+impl FromRequestParts<DriveApi> for ManagedDriveNoAppPassword {
+    type Rejection = Response;
+
+    async fn from_request_parts(parts: &mut Parts, api: &DriveApi) -> std::result::Result<Self, Response> {
+        let caller = auth::authenticate(api.accounts(), parts).await.map_err(AuthError::into_response)?;
+        if !caller.may_manage_account() {
+            return Err(AuthError(AccountError::Denied(NO_APP_PASSWORD)).into_response());
+        }
+        let who = caller.principal.clone();
+        Ok(Self(manage(api, caller, &parts.uri).await.map_err(DriveError::into_response)?, who))
+    }
+}
+
+async fn manage(api: &DriveApi, caller: Caller, uri: &Uri) -> Result<Actor> {
+    let actor = enter_space(api, caller, uri).await?;
+    Ok(api.drive().as_owner(actor, MemberRole::Manager).await?)
+}
+
+async fn enter_space(api: &DriveApi, caller: Caller, uri: &Uri) -> Result<Actor> {
+    let asked: SpaceRoot = query(uri)?;
+    let Some(text) = asked.root else { return Ok(Actor::new(caller.principal, caller.device)) };
+    let Some(root) = text_form::parse_shared_root(&text).filter(|root| root.folder == EntryId::ROOT) else {
+        return Err(DriveError::invalid("this is only possible in your own drive or a team space: leave out `root`"));
+    };
+    Ok(api.shares().enter(&caller.principal, &caller.device, root).await?)
 }
 
 /// A JSON document in the body; an empty body is an empty document.

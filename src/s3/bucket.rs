@@ -282,7 +282,14 @@ pub async fn list_buckets(services: &Services, request: Request) -> Result<Reply
     let only_region = request.query.get("bucket-region").filter(|region| !region.is_empty());
     // Buckets that a limited key does not see are left out before the page is cut, because its token names the last one.
     let read = if request.restricted.is_some() { BUCKETS_MAX } else { limit };
+    let mut of_spaces = Box::pin(services.shares.buckets_of_spaces(&request.principal)).await?;
+    of_spaces.retain(|bucket| {
+        bucket.name.starts_with(prefix.unwrap_or(""))
+            && after.as_deref().is_none_or(|after| bucket.name.as_str() > after)
+    });
     let mut page = services.buckets.list(&request.principal, prefix.unwrap_or(""), after, read as usize).await?;
+    page.buckets.extend(of_spaces);
+    page.buckets.sort_by(|one, other| one.name.cmp(&other.name));
     page.buckets.retain(|bucket| authorize::may_see(request.restricted.as_ref(), &bucket.name));
     authorize::require_budget(request.restricted.as_ref())?;
     page.is_truncated |= page.buckets.len() > limit as usize;

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::acl::{Acl, GRANTS_MAX, Grant, Grantee, Permission};
 use onggi_cluster::metadata::bucket::{BucketPolicyRecord, Ownership, PublicAccessBlock};
+use onggi_cluster::metadata::tree::MemberRole;
 
 use crate::access::policy::{Access, Action, Policy, Requester};
 use crate::buckets::access_logs::LoggedBucket;
@@ -29,6 +30,8 @@ pub struct BucketAccess {
     ownership: Ownership,
     /// `None`: the bucket is private.
     acl: Option<Acl>,
+    /// In the bucket of a team space, the sender of the request with their role.
+    member: Option<(UserId, MemberRole)>,
     /// Set if requests for the bucket are logged.
     pub(super) log: Option<Arc<LoggedBucket>>,
     /// The named key of new objects whose request names none.
@@ -76,6 +79,29 @@ impl Action {
             _ => return None,
         })
     }
+
+    /// As in the drive, viewers see only the present state, and only managers delete for good.
+    fn is_for(self, role: MemberRole) -> bool {
+        match self {
+            Self::GetObject
+            | Self::GetObjectAttributes
+            | Self::GetObjectTagging
+            | Self::ListBucket
+            | Self::GetBucketLocation => true,
+            Self::GetObjectVersion
+            | Self::GetObjectVersionAttributes
+            | Self::GetObjectVersionTagging
+            | Self::ListBucketVersions
+            | Self::PutObject
+            | Self::PutObjectTagging
+            | Self::DeleteObject
+            | Self::AbortMultipartUpload
+            | Self::ListMultipartUploadParts
+            | Self::ListBucketMultipartUploads => role != MemberRole::Viewer,
+            Self::DeleteObjectVersion => role == MemberRole::Manager,
+            _ => false,
+        }
+    }
 }
 
 impl BucketAccess {
@@ -87,13 +113,14 @@ impl BucketAccess {
             block,
             ownership: record.ownership,
             acl: record.acl,
+            member: None,
             log: None,
             default_key: None,
             encrypts: false,
         }
     }
 
-    /// The files of a drive are shared by links only.
+    /// A drive has neither a policy nor ACLs.
     pub(super) fn of_drive(owner: UserId) -> Self {
         let record = BucketPolicyRecord { ownership: Ownership::BucketOwnerEnforced, ..BucketPolicyRecord::default() };
         Self::new(owner, None, record)
@@ -114,7 +141,9 @@ impl BucketAccess {
         if self.is_restricted() || ask.action.is_reserved() {
             return Verdict::Refused;
         }
-        if self.policy.as_ref().is_some_and(|policy| policy.allows(asker, ask)) {
+        if self.role_allows(asker.user, ask.action)
+            || self.policy.as_ref().is_some_and(|policy| policy.allows(asker, ask))
+        {
             return Verdict::Allowed;
         }
         match ask.action.in_acls().filter(|_| self.has_acls()) {
@@ -122,6 +151,10 @@ impl BucketAccess {
             Some(Listed::OfBucket(permission)) if self.acl_gives(asker.user, permission) => Verdict::Allowed,
             Some(Listed::OfBucket(_)) | None => Verdict::Refused,
         }
+    }
+
+    fn role_allows(&self, user: Option<UserId>, action: Action) -> bool {
+        self.member.is_some_and(|(member, role)| user == Some(member) && action.is_for(role))
     }
 
     fn needed(&self, user: Option<UserId>, permission: Permission) -> ObjectGrant {
@@ -159,7 +192,9 @@ impl BucketAccess {
     /// Returns whether the policy may allow one of these actions for some key. `decide` is asked for each key later.
     pub fn may_allow(&self, user: Option<UserId>, teams: &[UserId], actions: &[Action]) -> bool {
         let may_allow = |policy: &Policy| policy.may_allow(user, teams, actions);
-        user == Some(self.owner) || (!self.is_restricted() && self.policy.as_ref().is_some_and(may_allow))
+        user == Some(self.owner)
+            || actions.iter().any(|action| self.role_allows(user, *action))
+            || (!self.is_restricted() && self.policy.as_ref().is_some_and(may_allow))
     }
 
     /// Returns whether somebody who writes an object may also open it to others. A policy that only allows

@@ -100,6 +100,6 @@ fn check_other(principal: &Principal, name: &str) -> Result<()> {
 }
 
 pub async fn list_users(State(api): State<AdminApi>) -> Result<Json<Users>> {
-    let records = api.services.identity.users().await?;
+    let records = api.services.identity.people().await?;
     Ok(Json(Users { users: records.into_iter().map(wire::user).collect() }))
 }

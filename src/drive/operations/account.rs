@@ -2,12 +2,13 @@
 
 use axum::Json;
 use axum::extract::State;
+use onggi_cluster::metadata::tree::MemberRole;
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::error::Result;
 use crate::operations::rewind::HeldDevice;
-use crate::request::{Origin, OwnDrive};
+use crate::request::{Origin, OwnDriveOrSpace, SpaceRoot};
 use crate::router::DriveApi;
 
 #[derive(Serialize, ToSchema)]
@@ -36,15 +37,18 @@ pub struct QuotaJson {
 }
 
 /// Get the signed-in user and the used storage
+///
+/// With `root`, all fields are those of the team space.
 #[utoipa::path(
-    get, path = "/account", tag = "account",
+    get, path = "/account", tag = "account", params(SpaceRoot),
     responses((status = 200, description = "The user.", body = AccountJson)),
 )]
 pub async fn account(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    OwnDriveOrSpace(actor): OwnDriveOrSpace,
     Origin(origin): Origin,
 ) -> Result<Json<AccountJson>> {
+    let actor = api.drive().as_owner(actor, MemberRole::Viewer).await?;
     let held = api.drive().held_devices(&actor).await?.into_iter().map(HeldDevice::from).collect();
     let usage = api.drive().usage(&actor).await?;
     let quota = QuotaJson {

@@ -213,7 +213,7 @@ impl CommentJson {
             edited: record.edited_ms.map(text_form::time),
             text: record.text,
             may_edit: is_own,
-            may_delete: is_own || actor.member.is_none(),
+            may_delete: is_own || actor.member.as_ref().is_none_or(|member| member.is_manager),
         }
     }
 }

@@ -2,12 +2,15 @@
 
 use axum::Json;
 use axum::extract::State;
+use onggi_cluster::metadata::tree::MemberRole;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::entry_json::{Done, EntryJson, TrashJson};
 use crate::error::{DriveError, Result};
-use crate::request::{self, Document, EntryReference, OwnDrive, OwnOrSharedDrive, Root};
+use crate::request::{
+    self, Document, EntryReference, ManagedDrive, OwnDriveOrSpace, OwnOrSharedDrive, Root, SpaceRoot,
+};
 use crate::router::DriveApi;
 use crate::text_form;
 use onggi_services::drive::entries::Entry;
@@ -116,10 +119,14 @@ struct CopyUnderWay {
 ///
 /// These are the copies of folders with more than 1,000 entries that any node is making.
 #[utoipa::path(
-    post, path = "/files/list_copies", tag = "entries",
+    post, path = "/files/list_copies", tag = "entries", params(SpaceRoot),
     responses((status = 200, description = "The copies that are not complete.", body = CopiesUnderWay)),
 )]
-pub async fn list_copies(State(api): State<DriveApi>, OwnDrive(actor): OwnDrive) -> Result<Json<CopiesUnderWay>> {
+pub async fn list_copies(
+    State(api): State<DriveApi>,
+    OwnDriveOrSpace(actor): OwnDriveOrSpace,
+) -> Result<Json<CopiesUnderWay>> {
+    let actor = api.drive().as_owner(actor, MemberRole::Editor).await?;
     let mut copies = Vec::new();
     for copy in api.drive().copies_under_way(&actor).await? {
         let entries_done = copy.folder.folder().map_or(0, |folder| folder.totals.files + folder.totals.folders);
@@ -197,14 +204,15 @@ pub struct TrashPage {
 
 /// List the trash, newest first
 #[utoipa::path(
-    post, path = "/files/list_trash", tag = "trash", request_body = ListTrash,
+    post, path = "/files/list_trash", tag = "trash", params(SpaceRoot), request_body = ListTrash,
     responses((status = 200, description = "A page of items.", body = TrashPage)),
 )]
 pub async fn list_trash(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    OwnDriveOrSpace(actor): OwnDriveOrSpace,
     Document(asked): Document<ListTrash>,
 ) -> Result<Json<TrashPage>> {
+    let actor = api.drive().as_owner(actor, MemberRole::Editor).await?;
     let limit = asked.limit.unwrap_or(PAGE_ITEMS).clamp(1, PAGE_ITEMS_MAX);
     let mut items = api.drive().trash(&actor, asked.cursor.map(TrashNumber::seq).transpose()?, limit + 1).await?;
     let has_more = items.len() > limit;
@@ -246,12 +254,12 @@ pub struct Purge {
 
 /// Delete an item of the trash, or all of them, permanently
 #[utoipa::path(
-    post, path = "/files/purge", tag = "trash", request_body = Purge,
+    post, path = "/files/purge", tag = "trash", params(SpaceRoot), request_body = Purge,
     responses((status = 200, description = "The items were deleted.", body = Done)),
 )]
 pub async fn purge(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    ManagedDrive(actor): ManagedDrive,
     Document(asked): Document<Purge>,
 ) -> Result<Json<Done>> {
     match (asked.trashed, asked.all) {

@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 
 use crate::entry_json::Done;
 use crate::error::{DriveError, Result};
-use crate::request::{Document, EntryReference, Origin, OwnDrive};
+use crate::request::{Document, EntryReference, ManagedDrive, Origin, SpaceRoot};
 use crate::router::DriveApi;
 use crate::text_form;
 use onggi_services::Secret;
@@ -103,12 +103,12 @@ pub struct LinkJson {
 
 /// Create a link
 #[utoipa::path(
-    post, path = "/links/create", tag = "links", operation_id = "create_link", request_body = Create,
+    post, path = "/links/create", tag = "links", operation_id = "create_link", params(SpaceRoot), request_body = Create,
     responses((status = 200, description = "The link.", body = LinkJson)),
 )]
 pub async fn create(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    ManagedDrive(actor): ManagedDrive,
     Origin(origin): Origin,
     Document(asked): Document<Create>,
 ) -> Result<Json<LinkJson>> {
@@ -118,12 +118,12 @@ pub async fn create(
 
 /// List all links, or those of one entry
 #[utoipa::path(
-    post, path = "/links/list", tag = "links", operation_id = "list_links", request_body = List,
+    post, path = "/links/list", tag = "links", operation_id = "list_links", params(SpaceRoot), request_body = List,
     responses((status = 200, description = "A page of links.", body = LinkPage)),
 )]
 pub async fn list(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    ManagedDrive(actor): ManagedDrive,
     Origin(origin): Origin,
     Document(asked): Document<List>,
 ) -> Result<Json<LinkPage>> {
@@ -137,12 +137,12 @@ pub async fn list(
 
 /// Change the expiry, password or download limit of a link
 #[utoipa::path(
-    post, path = "/links/update", tag = "links", operation_id = "update_link", request_body = Update,
+    post, path = "/links/update", tag = "links", operation_id = "update_link", params(SpaceRoot), request_body = Update,
     responses((status = 200, description = "The link.", body = LinkJson)),
 )]
 pub async fn update(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    ManagedDrive(actor): ManagedDrive,
     Origin(origin): Origin,
     Document(asked): Document<Update>,
 ) -> Result<Json<LinkJson>> {
@@ -152,12 +152,12 @@ pub async fn update(
 
 /// Revoke a link
 #[utoipa::path(
-    post, path = "/links/revoke", tag = "links", operation_id = "revoke_link", request_body = Revoke,
+    post, path = "/links/revoke", tag = "links", operation_id = "revoke_link", params(SpaceRoot), request_body = Revoke,
     responses((status = 200, description = "The link was revoked.", body = Done)),
 )]
 pub async fn revoke(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    ManagedDrive(actor): ManagedDrive,
     Document(asked): Document<Revoke>,
 ) -> Result<Json<Done>> {
     api.shares().revoke(&actor, link_id(&asked.id)?).await?;

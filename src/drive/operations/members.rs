@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use axum::Json;
 use axum::extract::State;
-use onggi_cluster::id::UserId;
+use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::tree::MemberRole;
 use onggi_cluster::metadata::tree::command::At;
 use onggi_services::drive::name;
@@ -14,14 +14,14 @@ use utoipa::ToSchema;
 
 use crate::entry_json::{Done, EntryJson};
 use crate::error::{DriveError, Result};
-use crate::request::{Document, EntryReference, OwnDrive, shared_root};
+use crate::request::{Document, EntryReference, ManagedDrive, OwnDrive, SpaceRoot, shared_root};
 use crate::router::DriveApi;
 use crate::text_form;
 use onggi_services::drive::shares::{FolderMember, SharedWithMe};
 
 const COUNTED_PATHS_MAX: usize = 100;
 
-/// A `viewer` can read, an `editor` can also make changes.
+/// A `viewer` can read, an `editor` can also make changes. The `manager` of a team space can do what an owner can.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 #[schema(as = MemberRole)]
@@ -29,6 +29,7 @@ enum Role {
     #[default]
     Viewer,
     Editor,
+    Manager,
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -134,6 +135,9 @@ struct SharedFolderJson {
     root: String,
     name: String,
     owner: String,
+    /// `true` for a whole team space, which is its own owner.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    space: Option<bool>,
     /// The best role among the user's own and those of their teams.
     role: Role,
     /// The team that has this role, unless the user has it.
@@ -151,12 +155,12 @@ pub struct Leave {
 
 /// Share a folder or a file with a user, or change their role
 #[utoipa::path(
-    post, path = "/members/set", tag = "members", operation_id = "set_member", request_body = Set,
+    post, path = "/members/set", tag = "members", operation_id = "set_member", params(SpaceRoot), request_body = Set,
     responses((status = 200, description = "The member.", body = MemberJson)),
 )]
 pub async fn set(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    ManagedDrive(actor): ManagedDrive,
     Document(asked): Document<Set>,
 ) -> Result<Json<MemberJson>> {
     let member = api.shares().set_member(&actor, asked.folder.at()?, &asked.user, asked.role.into()).await?;
@@ -165,12 +169,13 @@ pub async fn set(
 
 /// Share a folder or a file with a team, or change its role
 #[utoipa::path(
-    post, path = "/members/set_team", tag = "members", operation_id = "set_team", request_body = SetTeam,
+    post, path = "/members/set_team", tag = "members", operation_id = "set_team", params(SpaceRoot),
+    request_body = SetTeam,
     responses((status = 200, description = "The team as a member.", body = TeamShareJson)),
 )]
 pub async fn set_team(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    ManagedDrive(actor): ManagedDrive,
     Document(asked): Document<SetTeam>,
 ) -> Result<Json<TeamShareJson>> {
     let team = api.shares().set_team(&actor, asked.folder.at()?, &asked.team, asked.role.into()).await?;
@@ -179,12 +184,13 @@ pub async fn set_team(
 
 /// Stop sharing with a team
 #[utoipa::path(
-    post, path = "/members/remove_team", tag = "members", operation_id = "remove_team", request_body = RemoveTeam,
+    post, path = "/members/remove_team", tag = "members", operation_id = "remove_team", params(SpaceRoot),
+    request_body = RemoveTeam,
     responses((status = 200, description = "The team was removed.", body = Done)),
 )]
 pub async fn remove_team(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    ManagedDrive(actor): ManagedDrive,
     Document(asked): Document<RemoveTeam>,
 ) -> Result<Json<Done>> {
     api.shares().remove_team(&actor, asked.folder.at()?, &asked.team).await?;
@@ -213,12 +219,13 @@ pub async fn suggest(
 
 /// List the members of a folder or a file
 #[utoipa::path(
-    post, path = "/members/list", tag = "members", operation_id = "list_members", request_body = EntryReference,
+    post, path = "/members/list", tag = "members", operation_id = "list_members", params(SpaceRoot),
+    request_body = EntryReference,
     responses((status = 200, description = "All members.", body = Members)),
 )]
 pub async fn list(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    ManagedDrive(actor): ManagedDrive,
     Document(asked): Document<EntryReference>,
 ) -> Result<Json<Members>> {
     let members = api.shares().members(&actor, asked.at()?).await?;
@@ -229,12 +236,13 @@ pub async fn list(
 
 /// Count the members of several folders and files
 #[utoipa::path(
-    post, path = "/members/count", tag = "members", operation_id = "count_members", request_body = CountMembers,
+    post, path = "/members/count", tag = "members", operation_id = "count_members", params(SpaceRoot),
+    request_body = CountMembers,
     responses((status = 200, description = "The numbers, without members of parent folders.", body = MemberCounts)),
 )]
 pub async fn count(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    ManagedDrive(actor): ManagedDrive,
     Document(asked): Document<CountMembers>,
 ) -> Result<Json<MemberCounts>> {
     if asked.paths.len() > COUNTED_PATHS_MAX {
@@ -250,12 +258,13 @@ pub async fn count(
 
 /// Remove a member
 #[utoipa::path(
-    post, path = "/members/remove", tag = "members", operation_id = "remove_member", request_body = Remove,
+    post, path = "/members/remove", tag = "members", operation_id = "remove_member", params(SpaceRoot),
+    request_body = Remove,
     responses((status = 200, description = "The member was removed.", body = Done)),
 )]
 pub async fn remove(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    ManagedDrive(actor): ManagedDrive,
     Document(asked): Document<Remove>,
 ) -> Result<Json<Done>> {
     api.shares().remove_member(&actor, asked.folder.at()?, &asked.user).await?;
@@ -315,7 +324,8 @@ fn team_of(shared: &SharedWithMe) -> Option<UserId> {
 impl SharedFolderJson {
     fn new(SharedWithMe { root, name, owner, member, .. }: SharedWithMe, team: Option<String>) -> Self {
         let since = text_form::time(member.since_ms);
-        Self { root: text_form::shared_root(root), name, owner, role: member.role.into(), team, since }
+        let space = (root.folder == EntryId::ROOT).then_some(true);
+        Self { root: text_form::shared_root(root), name, owner, space, role: member.role.into(), team, since }
     }
 }
 
@@ -324,6 +334,7 @@ impl From<Role> for MemberRole {
         match role {
             Role::Viewer => Self::Viewer,
             Role::Editor => Self::Editor,
+            Role::Manager => Self::Manager,
         }
     }
 }
@@ -333,6 +344,7 @@ impl From<MemberRole> for Role {
         match role {
             MemberRole::Viewer => Self::Viewer,
             MemberRole::Editor => Self::Editor,
+            MemberRole::Manager => Self::Manager,
         }
     }
 }

@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 
 use crate::entry_json::{EntryJson, RevisionJson};
 use crate::error::{DriveError, Result};
-use crate::request::{self, Document, EntryReference, OwnDrive, OwnOrSharedDrive, Root};
+use crate::request::{self, Document, EntryReference, ManagedDrive, OwnOrSharedDrive, Root, SpaceRoot};
 use crate::router::DriveApi;
 
 const PAGE_REVISIONS: usize = 20;
@@ -50,9 +50,9 @@ pub async fn list_revisions(
     let found = api.drive().revisions(&actor, asked.entry.at()?, before_rev, limit).await?;
     let mut entries: Vec<RevisionJson> =
         found.revisions.iter().map(|revision| RevisionJson::new(&actor, revision, found.of.head.rev)).collect();
-    // The owner sees who the other authors are: members, and earlier owners of the folder.
+    // The owner, and members of a space, see who the other authors are: members, and earlier owners of the folder.
     let authors = found.revisions.iter().map(|revision| revision.author.user).collect::<BTreeSet<_>>();
-    if actor.member.is_none() && authors.iter().any(|author| *author != actor.principal.user) {
+    if actor.has_whole_tree() && authors.iter().any(|author| *author != actor.principal.user) {
         let names = api.shares().names(authors).await?;
         for (entry, revision) in entries.iter_mut().zip(&found.revisions) {
             if let Some(name) = names.get(&revision.author.user) {
@@ -98,12 +98,12 @@ pub struct UpdateRevision {
 
 /// Keep a revision forever, or label it
 #[utoipa::path(
-    post, path = "/files/update_revision", tag = "revisions", request_body = UpdateRevision,
+    post, path = "/files/update_revision", tag = "revisions", params(SpaceRoot), request_body = UpdateRevision,
     responses((status = 200, description = "The revision.", body = RevisionJson)),
 )]
 pub async fn update_revision(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    ManagedDrive(actor): ManagedDrive,
     Document(asked): Document<UpdateRevision>,
 ) -> Result<Json<RevisionJson>> {
     let (at, rev) = (asked.entry.at()?, request::revision(&asked.rev)?);
@@ -123,12 +123,12 @@ pub struct DeleteRevision {
 ///
 /// Its bytes then do not count against the quota. The current revision can only be deleted with its file.
 #[utoipa::path(
-    post, path = "/files/delete_revision", tag = "revisions", request_body = DeleteRevision,
+    post, path = "/files/delete_revision", tag = "revisions", params(SpaceRoot), request_body = DeleteRevision,
     responses((status = 200, description = "The file.", body = EntryJson)),
 )]
 pub async fn delete_revision(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    ManagedDrive(actor): ManagedDrive,
     Document(asked): Document<DeleteRevision>,
 ) -> Result<Json<EntryJson>> {
     let rev = request::revision(&asked.rev)?;

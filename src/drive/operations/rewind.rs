@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 
 use crate::entry_json::Done;
 use crate::error::{DriveError, Result};
-use crate::request::{Document, EntryReference, OwnDrive, OwnDriveNoAppPassword};
+use crate::request::{Document, EntryReference, ManagedDrive, ManagedDriveNoAppPassword, SpaceRoot};
 use crate::router::DriveApi;
 use crate::text_form;
 use onggi_services::drive::rewind::RewindPosition;
@@ -51,12 +51,12 @@ pub struct Rewound {
 /// Nothing is lost: newer entries go to the trash, newer contents become revisions, and a rewind can be undone by
 /// another one.
 #[utoipa::path(
-    post, path = "/files/rewind", tag = "trash", request_body = Rewind,
+    post, path = "/files/rewind", tag = "trash", params(SpaceRoot), request_body = Rewind,
     responses((status = 200, description = "What was changed, or would be for `preview`.", body = Rewound)),
 )]
 pub async fn rewind(
     State(api): State<DriveApi>,
-    OwnDrive(actor): OwnDrive,
+    ManagedDrive(actor): ManagedDrive,
     Document(asked): Document<Rewind>,
 ) -> Result<Json<Rewound>> {
     let folder = match &asked.folder {
@@ -155,12 +155,12 @@ pub struct OfDevice {
 ///
 /// Its deletions are not counted for an hour. App passwords are not accepted, because a program could release itself.
 #[utoipa::path(
-    post, path = "/files/mass_delete/allow", tag = "trash", request_body = OfDevice,
+    post, path = "/files/mass_delete/allow", tag = "trash", params(SpaceRoot), request_body = OfDevice,
     responses((status = 200, description = "The device may delete.", body = Done)),
 )]
 pub async fn allow(
     State(api): State<DriveApi>,
-    OwnDriveNoAppPassword(actor): OwnDriveNoAppPassword,
+    ManagedDriveNoAppPassword(actor, _): ManagedDriveNoAppPassword,
     Document(asked): Document<OfDevice>,
 ) -> Result<Json<Done>> {
     api.drive().allow_deletes(&actor, asked.device).await?;
@@ -180,12 +180,12 @@ pub struct Undone {
 /// Restores everything that the device has deleted since the mass deletion began, and then releases the device. App
 /// passwords are not accepted.
 #[utoipa::path(
-    post, path = "/files/mass_delete/undo", tag = "trash", request_body = OfDevice,
+    post, path = "/files/mass_delete/undo", tag = "trash", params(SpaceRoot), request_body = OfDevice,
     responses((status = 200, description = "What was restored.", body = Undone)),
 )]
 pub async fn undo(
     State(api): State<DriveApi>,
-    OwnDriveNoAppPassword(actor): OwnDriveNoAppPassword,
+    ManagedDriveNoAppPassword(actor, _): ManagedDriveNoAppPassword,
     Document(asked): Document<OfDevice>,
 ) -> Result<Json<Undone>> {
     let done = api.drive().undo_deletes(&actor, asked.device).await?;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::error::{DriveError, Result};
-use crate::request::{Document, EntryReference, OwnDrive, OwnDriveNoAppPassword};
+use crate::request::{Document, EntryReference, ManagedDriveNoAppPassword, OwnDrive, OwnDriveNoAppPassword, SpaceRoot};
 use crate::router::DriveApi;
 use crate::text_form;
 
@@ -18,7 +18,7 @@ use crate::text_form;
 pub struct CreateTransfer {
     #[serde(flatten)]
     folder: EntryReference,
-    /// The name of the new owner.
+    /// The name of the new owner: a user, or a team space in which the caller may edit.
     user: String,
 }
 
@@ -60,15 +60,16 @@ pub struct Transfers {
 /// The user gets an offer, unless the caller is an admin. The folder then appears whole in their drive, and goes to the
 /// caller's trash. An app password is not sufficient.
 #[utoipa::path(
-    post, path = "/transfers/create", tag = "transfers", operation_id = "create_transfer", request_body = CreateTransfer,
+    post, path = "/transfers/create", tag = "transfers", operation_id = "create_transfer", params(SpaceRoot),
+    request_body = CreateTransfer,
     responses((status = 200, description = "The transfer.", body = TransferJson)),
 )]
 pub async fn create(
     State(api): State<DriveApi>,
-    OwnDriveNoAppPassword(actor): OwnDriveNoAppPassword,
+    ManagedDriveNoAppPassword(actor, giver): ManagedDriveNoAppPassword,
     Document(asked): Document<CreateTransfer>,
 ) -> Result<Json<TransferJson>> {
-    let transfer = api.services().transfers.give(&actor.principal, &actor, asked.folder.at()?, &asked.user).await?;
+    let transfer = api.services().transfers.give(&giver, &actor, asked.folder.at()?, &asked.user).await?;
     Ok(Json(TransferJson::new(&actor, transfer)))
 }
 
@@ -157,7 +158,7 @@ impl TransferJson {
             name: record.name.name,
             from,
             to,
-            incoming: record.to == actor.principal.user,
+            incoming: record.to == actor.user(),
             state,
             reason: reason.map(str::to_owned),
             files: record.totals.files.max(copied.files),

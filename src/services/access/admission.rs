@@ -14,6 +14,7 @@ use onggi_cluster::metadata::account;
 use onggi_cluster::metadata::bucket::{self, BucketPolicyRecord, BucketRecord, DefaultKey, Ownership};
 use onggi_cluster::metadata::named_key::DEFAULT_KEY;
 use onggi_cluster::metadata::outcome::Refusal;
+use onggi_cluster::metadata::tree::Author;
 use onggi_storage_engine::format::Level;
 
 use crate::Services;
@@ -25,6 +26,7 @@ use crate::access::standing;
 use crate::access::{BucketAccess, ObjectGrant, Verdict};
 use crate::accounts::teams::TeamService;
 use crate::buckets::access_logs::LoggedBucket;
+use crate::drive::spaces;
 use crate::error::{Error, Result};
 use crate::metadata_access::MetadataAccess;
 use crate::name::BucketName;
@@ -214,11 +216,18 @@ impl PolicyService {
             None => Vec::new(),
         };
         match (host, access, sender) {
-            (Some(host), Some(access), sender) => Ok(Admission {
-                principal: Principal::clone(&host),
-                log: access.log.clone(),
-                restricted: Some(RestrictedCaller::new(sender, Arc::new(access), teams, bucket.as_str())),
-            }),
+            (Some(host), Some(mut access), sender) => {
+                let mut principal = Principal::clone(&host);
+                if let Some(who) = sender.principal.as_ref().filter(|_| bucket.is_of_drive()) {
+                    let drive = (host.user, vec![bucket.as_str().to_owned()]);
+                    let role = Box::pin(spaces::role_in(&self.metadata, drive, who.user)).await?;
+                    access.member = role.map(|role| (who.user, role));
+                    principal.author = Some(Arc::new(Author { user: who.user, device: format!("{}'s S3", who.name) }));
+                }
+                let log = access.log.clone();
+                let restricted = RestrictedCaller::new(sender, Arc::new(access), teams, bucket.as_str());
+                Ok(Admission { principal, log, restricted: Some(restricted) })
+            }
             (_, _, sender) => sender.in_own_name(bucket.as_str()),
         }
     }
@@ -289,6 +298,7 @@ impl PolicyService {
             needs: None,
             tags_seen: None,
             limits: None,
+            author: None,
         });
         self.hosts.put(now, bucket.as_str().to_owned(), host.clone());
         Ok(Some(host))
@@ -524,6 +534,7 @@ mod tests {
             needs: None,
             tags_seen: None,
             limits: None,
+            author: None,
         }
     }
 

@@ -7,6 +7,7 @@ use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::account::iam::{IamKind, IamUserRecord};
 use onggi_cluster::metadata::object::Pairs;
+use onggi_cluster::metadata::tree::Author;
 
 use super::key_limits::{IamIdentity, KeyLimits};
 use crate::access::ObjectGrant;
@@ -29,6 +30,8 @@ pub struct Principal {
     /// Set if the access key may do less than its user. Services refuse such a principal, until `PolicyService::admit` has
     /// checked the limits.
     pub limits: Option<Arc<KeyLimits>>,
+    /// Set if a member uses the bucket of a team space in its name.
+    pub author: Option<Arc<Author>>,
 }
 
 /// Returns an account number of 12 digits, like those of Amazon. Every user is an account.
@@ -74,6 +77,7 @@ impl Principal {
             needs: None,
             tags_seen: None,
             limits: None,
+            author: None,
         }
     }
 

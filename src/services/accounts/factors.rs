@@ -85,7 +85,7 @@ impl AccountService {
     pub async fn all_factors(&self) -> Result<(bool, Vec<(UserRecord, FactorsRecord)>)> {
         let all = self.metadata.read_system(|view| {
             let mut users = Vec::new();
-            for user in account::query::users(view)? {
+            for user in account::space::people(view)? {
                 let record = factor::factors(view, user.id)?;
                 users.push((user, record));
             }

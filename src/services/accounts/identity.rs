@@ -105,8 +105,11 @@ impl IdentityService {
     }
 
     async fn look_up_drive_key(&self, user: UserId) -> Result<Credentials> {
-        let found = self.metadata.read_system(move |view| account::query::user(view, user)).await?;
-        let user = found.ok_or(Error::UnknownAccessKey)?;
+        let found = self.metadata.read_system(move |view| match account::space::is_space(view, user)? {
+            true => Ok(None),
+            false => account::query::user(view, user),
+        });
+        let user = found.await?.ok_or(Error::UnknownAccessKey)?;
         if !user.enabled {
             return Err(Error::Disabled);
         }
@@ -151,6 +154,11 @@ impl IdentityService {
         self.metadata.read_system(move |view| user_name::is_respelling(view, &name)).await
     }
 
+    pub async fn people(&self) -> Result<Vec<UserRecord>> {
+        self.metadata.read_system(account::space::people).await
+    }
+
+    /// Includes the team spaces.
     pub async fn users(&self) -> Result<Vec<UserRecord>> {
         self.metadata.read_system(account::query::users).await
     }

@@ -1,7 +1,7 @@
 //! User names as people type them: case, the form of accents, and spaces around the name do not count.
 //! Users whose names differ only in these may exist from earlier versions. Each is found by its exact name.
 
-use onggi_cluster::metadata::account::{UserRecord, query};
+use onggi_cluster::metadata::account::{UserRecord, query, space};
 use onggi_cluster::metadata::view::MetadataView;
 
 use crate::drive::name::folded;
@@ -25,12 +25,18 @@ pub fn choose<T>(items: Vec<T>, typed: &str, name_of: fn(&T) -> &str) -> Option<
     alike.pop()
 }
 
-/// Reads all users, unless the name is exact.
+/// Finds a person, and never a team space. Reads all users, unless the name is exact.
 pub(crate) fn find(view: &dyn MetadataView, typed: &str) -> onggi_cluster::Result<Option<UserRecord>> {
     match query::user_by_name(view, typed)? {
+        Some(user) if space::is_space(view, user.id)? => Ok(None),
         Some(user) => Ok(Some(user)),
-        None => Ok(choose(query::users(view)?, typed, |user| user.name.as_str())),
+        None => Ok(choose(space::people(view)?, typed, |user| user.name.as_str())),
     }
+}
+
+/// Reads all users.
+pub(crate) fn find_space(view: &dyn MetadataView, typed: &str) -> onggi_cluster::Result<Option<UserRecord>> {
+    Ok(choose(space::spaces(view)?, typed, |user| user.name.as_str()))
 }
 
 /// Returns whether a new user of this name would differ from another one only in spelling.

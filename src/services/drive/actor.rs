@@ -26,6 +26,8 @@ pub struct Actor {
     pub device: String,
     /// Another user, who is a member of one folder of the tree.
     pub member: Option<Member>,
+    /// A member of a team space who acts as its owner, and is the author. `member` is then `None`.
+    pub deputy: Option<Box<Member>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +37,8 @@ pub struct Member {
     pub folder: EntryId,
     /// The team whose member record admits the user. `None`: their own does.
     pub team: Option<UserId>,
+    /// Whether the user managed the space when they entered. It gives no access.
+    pub is_manager: bool,
 }
 
 impl Member {
@@ -56,19 +60,32 @@ pub enum Renaming {
 impl Actor {
     /// Returns a user who acts in their own tree.
     pub fn new(principal: Principal, device: String) -> Self {
-        Self { principal, device, member: None }
+        Self { principal, device, member: None, deputy: None }
     }
 
     /// Returns a member who acts in the tree of `owner`. The device gets the member's name, because a device of the
     /// owner may have the same name.
     pub fn of_member(owner: Principal, member: Member, device: &str) -> Self {
         let device = if device.is_empty() { member.name.clone() } else { format!("{}'s {device}", member.name) };
-        Self { principal: owner, device, member: Some(member) }
+        Self { principal: owner, device, member: Some(member), deputy: None }
     }
 
     /// Returns the user who acts, in their own tree or another one.
     pub fn user(&self) -> UserId {
-        self.member.as_ref().map_or(self.principal.user, |member| member.user)
+        self.guest().map_or(self.principal.user, |member| member.user)
+    }
+
+    pub fn user_name(&self) -> &str {
+        self.guest().map_or(self.principal.name.as_str(), |member| member.name.as_str())
+    }
+
+    /// Returns whether the actor is the owner, or a member of a whole team space.
+    pub fn has_whole_tree(&self) -> bool {
+        self.member.as_ref().is_none_or(|member| member.folder == EntryId::ROOT)
+    }
+
+    fn guest(&self) -> Option<&Member> {
+        self.member.as_ref().or(self.deputy.as_deref())
     }
 
     /// Tells the audit log that the request is about this path.
@@ -85,7 +102,7 @@ impl Actor {
 
     /// Returns the name of a user if the actor may know it.
     pub fn name_of(&self, user: UserId) -> Option<&str> {
-        let member = self.member.as_ref().filter(|member| member.user == user).map(|member| member.name.as_str());
+        let member = self.guest().filter(|member| member.user == user).map(|member| member.name.as_str());
         member.or_else(|| (user == self.principal.user).then_some(&self.principal.name))
     }
 

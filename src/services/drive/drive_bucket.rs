@@ -212,12 +212,12 @@ impl DriveBucket<'_> {
     }
 
     async fn change(&self, change: TreeChange) -> Result<Outcome> {
-        let change = OwnerChange::Tree {
-            bucket: self.bucket.id,
-            author: Author { user: self.principal.user, device: "S3".to_owned() },
-            quota_bytes: self.principal.quota_bytes,
-            change,
+        let author = match &self.principal.author {
+            Some(member) => Author::clone(member),
+            None => Author { user: self.principal.user, device: "S3".to_owned() },
         };
+        let change =
+            OwnerChange::Tree { bucket: self.bucket.id, author, quota_bytes: self.principal.quota_bytes, change };
         self.metadata.commit(self.owner, change).await
     }
 }

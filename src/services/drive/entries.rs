@@ -85,8 +85,9 @@ impl DriveService {
         let rename = self.rename_for(actor, &from, &to, autorename).await?;
         let copy = TreeChange::Copy { from: from.clone(), rev, to: to.clone(), rename: rename.clone() };
         match self.change_entry(actor, copy).await {
-            Err(Error::Refused(Refusal::TooManyEntries { .. })) if actor.member.is_none() => {
-                self.copy_large_folder(actor, from, to, rename).await
+            Err(Error::Refused(Refusal::TooManyEntries { .. })) if actor.has_whole_tree() => {
+                let owner = self.as_owner(actor.clone(), tree::MemberRole::Editor).await?;
+                self.copy_large_folder(&owner, from, to, rename).await
             }
             copied => copied.map(Entry::from),
         }

@@ -210,9 +210,10 @@ impl DriveService {
 }
 
 /// A role with a higher rank may do all that one with a lower rank may.
-fn rank(role: MemberRole) -> u8 {
+pub(super) fn rank(role: MemberRole) -> u8 {
     match role {
         MemberRole::Viewer => 0,
         MemberRole::Editor => 1,
+        MemberRole::Manager => 2,
     }
 }

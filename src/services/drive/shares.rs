@@ -10,6 +10,7 @@ mod links;
 mod members;
 mod notices;
 mod team_mail;
+mod spaces;
 mod teams;
 
 use std::net::IpAddr;

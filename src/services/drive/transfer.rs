@@ -14,7 +14,7 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::transfer::{self, TransferChange, TransferEnd, TransferRecord, TransferState};
 use onggi_cluster::metadata::tree::command::At;
-use onggi_cluster::metadata::tree::{CopyRecord, Totals};
+use onggi_cluster::metadata::tree::{CopyRecord, MemberRole, Totals};
 use onggi_cluster::metadata::view::record;
 use onggi_storage_engine::format::Level;
 
@@ -48,9 +48,10 @@ pub struct Transfer {
     pub copied: Totals,
 }
 
-/// Returns whether the giver may put a folder into the drive of `to` without asking.
-fn needs_no_offer(giver: &Principal, to: &UserRecord) -> bool {
-    giver.admin || giver.user == to.id
+/// Returns whether the giver may put a folder into the drive of `to` without asking. Nobody answers for a space, so
+/// only admins and its editors can give to it at all.
+fn needs_no_offer(giver: &Principal, to: &UserRecord, is_space: bool) -> bool {
+    giver.admin || giver.user == to.id || is_space
 }
 
 /// Returns what contents take of a quota.
@@ -83,13 +84,24 @@ impl TransferService {
             return Err(ShareError::Invalid("give a folder, not the whole drive"));
         }
         let typed = to.to_owned();
-        let to = self.drive.metadata.read_system(move |view| user_name::find(view, &typed)).await?;
+        let found = self.drive.metadata.read_system(move |view| match user_name::find(view, &typed)? {
+            Some(person) => Ok((Some(person), false)),
+            None => Ok((user_name::find_space(view, &typed)?, true)),
+        });
+        let (to, is_space) = found.await?;
         let to = to.filter(|to| to.enabled).ok_or(Error::Refused(Refusal::NoSuchUser))?;
         if to.id == source.principal.user {
             return Err(ShareError::Invalid("the folder already belongs to this user"));
         }
         self.drive.metadata.require_level(Level(3)).await?;
-        let (is_offer, bytes) = (!needs_no_offer(giver, &to), bytes_with_history(totals));
+        if is_space && !giver.admin {
+            match self.drive.check_role(&actor_of(to.clone()).principal, giver.user, MemberRole::Editor).await {
+                // Strangers do not learn which spaces exist.
+                Err(Error::Refused(Refusal::NotAMember)) => return Err(Error::Refused(Refusal::NoSuchUser).into()),
+                checked => checked?,
+            }
+        }
+        let (is_offer, bytes) = (!needs_no_offer(giver, &to, is_space), bytes_with_history(totals));
         if !is_offer {
             self.drive.check_space(&actor_of(to.clone()), Some(bytes)).await?;
         }
@@ -129,8 +141,26 @@ impl TransferService {
     /// An offer that does not fit into the quota stays open.
     pub async fn accept(&self, who: &Actor, id: u64) -> Result<Transfer> {
         let offer = self.offer_to(&who.principal, id).await?;
+        self.check_giver(&offer).await?;
         self.drive.check_space(who, Some(bytes_with_history(offer.totals))).await?;
         self.answer(&who.principal, "accept a folder", offer, TransferState::Copying).await
+    }
+
+    /// An offer out of a space holds only while its giver manages the space.
+    async fn check_giver(&self, offer: &TransferRecord) -> Result<()> {
+        let (giver, from) = (offer.giver, offer.from);
+        if giver == from {
+            return Ok(());
+        }
+        let read = self.drive.metadata.read_system(move |view| {
+            let is_enabled = account::query::user(view, giver)?.is_some_and(|giver| giver.enabled);
+            Ok(account::query::user(view, from)?.filter(|_| is_enabled))
+        });
+        let space = actor_of(read.await?.ok_or(Error::Refused(Refusal::StaleTransfer))?);
+        match self.drive.check_role(&space.principal, giver, MemberRole::Manager).await {
+            Err(Error::Refused(_)) => Err(Error::Refused(Refusal::StaleTransfer)),
+            checked => checked,
+        }
     }
 
     pub async fn decline(&self, who: &Principal, id: u64) -> Result<Transfer> {

@@ -91,7 +91,7 @@ fn hash(text: &str) -> u64 {
 
 impl Mount {
     pub fn may_write(&self) -> bool {
-        self.shared.member.role == MemberRole::Editor
+        self.shared.member.role != MemberRole::Viewer
     }
 
     /// Returns whether a path for members names the shared folder or file itself.

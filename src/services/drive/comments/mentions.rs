@@ -26,7 +26,7 @@ impl CommentService {
         let file = self.file(actor, at).await?;
         let (me, owner, beginning) = (actor.user(), actor.principal.user, folded(beginning));
         let read = self.drive.metadata.read_system(move |view| {
-            let mut users = account::query::users(view)?;
+            let mut users = account::space::people(view)?;
             users.retain(|user| user.id != me && user.enabled && folded(&user.name).starts_with(&beginning));
             users.sort_by_cached_key(|user| (user.id != owner, folded(&user.name)));
             users.truncate(CANDIDATES_MAX);
@@ -92,7 +92,7 @@ impl CommentService {
             return Ok(Vec::new());
         }
         let read = self.drive.metadata.read_system(move |view| {
-            let users = account::query::users(view)?;
+            let users = account::space::people(view)?;
             let mut found = Vec::with_capacity(typed.len());
             for word in &typed {
                 let user = named(&users, word).or_else(|| named(&users, bare(word)));

@@ -64,7 +64,9 @@ impl ShareService {
             downloads_max: downloads_max.flatten(),
             downloads: 0,
         };
-        self.drive.create_link(actor, link.clone()).await?;
+        // The record names the owner whose token it has, also after a transfer. The device names a manager.
+        let owner = Actor { deputy: None, ..actor.clone() };
+        self.drive.create_link(&owner, link.clone()).await?;
         audit(actor, "create share link", id);
         Ok(Shared { link, entry: Some(entry), token: Some(token.into_text()) })
     }
@@ -134,6 +136,6 @@ impl ShareService {
 }
 
 fn audit(actor: &Actor, action: &'static str, link: LinkId) {
-    let (user, link) = (&actor.principal.name, hex::encode(&link.0[..4]));
+    let (user, link) = (actor.user_name(), hex::encode(&link.0[..4]));
     tracing::info!(target: "onggi::audit", %user, action, link, "share link");
 }

@@ -67,9 +67,7 @@ impl ShareService {
         if member.id == owner {
             return Err(ShareError::Invalid("you cannot share with yourself"));
         }
-        if folder == EntryId::ROOT {
-            return Err(ShareError::Invalid("share a folder, not the whole drive"));
-        }
+        self.check_shareable(actor, folder, role).await?;
         self.metadata.commit(member.id.owner_key(), OwnerChange::NoteShared { by: owner, folder }).await?;
         self.set_and_tell(actor, folder, member.id, role).await?;
         audit(actor, "add a member", &member.name, folder);
@@ -118,7 +116,7 @@ impl ShareService {
         // An owner does not become a guest by being in the team.
         let teams = if who.user == root.owner { Vec::new() } else { self.teams().of_user(who.user).await? };
         match self.drive.best_membership(&actor, teams).await? {
-            Membership::Stands { team, .. } => Ok(through(actor, team)),
+            Membership::Stands { team, member, .. } => Ok(through(actor, team, member.role)),
             Membership::Away | Membership::Gone => Err(Error::Refused(Refusal::NotAMember).into()),
         }
     }
@@ -172,7 +170,8 @@ impl ShareService {
                 let teams: Vec<UserId> = notes.iter().filter_map(|note| note.team).collect();
                 match self.drive.best_membership(&as_member, teams).await? {
                     Membership::Stands { name, member, team, top } => {
-                        let (owner, actor) = (as_member.principal.name.clone(), through(as_member, team));
+                        let (owner, actor) = (as_member.principal.name.clone(), through(as_member, team, member.role));
+                        let name = if root.folder == EntryId::ROOT { owner.clone() } else { name };
                         return Ok(Some(SharedWithMe { root, name, owner, member, actor, top: *top }));
                     }
                     Membership::Away => false,
@@ -191,14 +190,15 @@ impl ShareService {
     /// Does not check the membership. Returns `None` if the owner was deleted or disabled.
     async fn actor_without_check(&self, who: &Principal, device: &str, root: SharedRoot) -> Result<Option<Actor>> {
         let owner = self.accounts.principal(root.owner).await?;
-        let member = Member { user: who.user, name: who.name.clone(), folder: root.folder, team: None };
+        let member =
+            Member { user: who.user, name: who.name.clone(), folder: root.folder, team: None, is_manager: false };
         Ok(owner.map(|owner| Actor::of_member(owner, member, device)))
     }
 
     /// Returns some users with whom the actor can share and whose names begin with the text, whatever its case.
     pub async fn suggest(&self, actor: &Actor, beginning: &str) -> Result<Vec<String>> {
         let (me, beginning) = (actor.principal.user, beginning.to_lowercase());
-        let users = self.metadata.read_system(account::query::users).await?;
+        let users = self.metadata.read_system(account::space::people).await?;
         let others = users.into_iter().filter(|user| user.enabled && user.id != me).map(|user| user.name);
         let names: BTreeSet<String> = others.filter(|name| name.to_lowercase().starts_with(&beginning)).collect();
         Ok(names.into_iter().take(SUGGESTIONS_MAX).collect())
@@ -228,10 +228,12 @@ impl ShareService {
 }
 
 /// Lets a member act with the record of a team, or with their own.
-fn through(actor: Actor, team: Option<UserId>) -> Actor {
-    Actor { member: actor.member.map(|member| Member { team, ..member }), ..actor }
+fn through(actor: Actor, team: Option<UserId>, role: MemberRole) -> Actor {
+    let is_manager = role == MemberRole::Manager;
+    Actor { member: actor.member.map(|member| Member { team, is_manager, ..member }), ..actor }
 }
 
 pub(super) fn audit(actor: &Actor, action: &'static str, other: &str, folder: EntryId) {
-    tracing::info!(target: "onggi::audit", user = %actor.principal.name, action, other, folder = folder.0, "shared folder");
+    let (user, space) = (actor.user_name(), actor.deputy.as_ref().map(|_| actor.principal.name.as_str()));
+    tracing::info!(target: "onggi::audit", %user, space, action, other, folder = folder.0, "shared folder");
 }

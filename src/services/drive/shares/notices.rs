@@ -38,8 +38,11 @@ impl ShareService {
     }
 
     async fn notify_all(&self, actor: &Actor, entry: EntryId, users: &[UserId]) -> Result<()> {
-        let by = actor.member.as_ref().map_or(&actor.principal.name, |member| &member.name).clone();
-        let notice = Notice::Share { by, file: name_of(&self.drive.entry(actor, At::Entry(entry)).await?) };
+        let file = match entry == EntryId::ROOT {
+            true => actor.principal.name.clone(),
+            false => name_of(&self.drive.entry(actor, At::Entry(entry)).await?),
+        };
+        let notice = Notice::Share { by: actor.user_name().to_owned(), file };
         for user in users {
             if *user != actor.user() {
                 self.mail.notify(*user, notice.clone()).await?;
@@ -48,15 +51,29 @@ impl ShareService {
         Ok(())
     }
 
-    /// Tells the owner of a drop link.
+    /// Tells the owner of a drop link, or the managers of its space.
     pub async fn tell_of_upload(&self, access: &LinkAccess, stored: &Entry) {
-        if access.link.role != LinkRole::Drop {
-            return;
+        if access.link.role == LinkRole::Drop && self.mail.has_server() {
+            warn_of(self.notify_of_upload(access, stored).await);
         }
+    }
+
+    async fn notify_of_upload(&self, access: &LinkAccess, stored: &Entry) -> Result<()> {
+        let owner = access.owner().principal.user;
+        let (home, users): (String, Vec<UserId>) = match self.is_space(owner).await? {
+            true => {
+                let managers = self.managers(access.owner()).await?;
+                (format!("/:{}-{:016x}", owner.0, EntryId::ROOT.0), managers.into_iter().collect())
+            }
+            false => (String::new(), vec![owner]),
+        };
         let names: Vec<String> = access.top.path.split('/').map(|name| segment(name).to_string()).collect();
-        let link = format!("/drive{}", names.join("/"));
+        let link = format!("/drive{home}{}", names.join("/"));
         let notice = Notice::Upload { folder: name_of(&access.top), file: name_of(stored), link };
-        warn_of(self.mail.notify(access.owner().principal.user, notice).await);
+        for user in users {
+            self.mail.notify(user, notice.clone()).await?;
+        }
+        Ok(())
     }
 }
 

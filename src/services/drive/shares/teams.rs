@@ -14,7 +14,7 @@ use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::query::shared_folder::{self, Shared};
 
 use super::members::audit;
-use super::{FolderMember, Result, ShareError, ShareService, SharedRoot};
+use super::{FolderMember, Result, ShareService, SharedRoot};
 use crate::Error;
 use crate::accounts::teams::TeamService;
 use crate::drive::actor::Actor;
@@ -36,9 +36,7 @@ impl ShareService {
     pub async fn set_team(&self, actor: &Actor, at: At, name: &str, role: MemberRole) -> Result<FolderMember> {
         let folder = self.drive.entry(actor, at).await?.record.id;
         let team = self.teams().by_name(name).await?;
-        if folder == EntryId::ROOT {
-            return Err(ShareError::Invalid("share a folder, not the whole drive"));
-        }
+        self.check_shareable(actor, folder, role).await?;
         let note = TeamChange::NoteShare { team: team.id, by: actor.principal.user, folder };
         self.metadata.commit_system(SystemChange::ChangeTeam(note)).await?;
         let is_news = self.mail.has_server()
@@ -96,7 +94,7 @@ impl ShareService {
     }
 
     /// Returns the notes of the user and of their teams, by owner and folder. The user's own folders are left out.
-    pub(super) async fn notes(&self, user: UserId) -> Result<BTreeMap<(UserId, EntryId), Vec<Note>>> {
+    pub(super) async fn notes(&self, user: UserId) -> crate::Result<BTreeMap<(UserId, EntryId), Vec<Note>>> {
         let me = user.owner_key();
         let own = self.metadata.read_owner(me, move |view| shared_folder::shared(view, me));
         let of_teams = self.metadata.read_system(move |view| {

@@ -143,8 +143,8 @@ impl Call<'_> {
     fn shown_member(&self, entry: &Entry, FolderMember { id, user, is_team, member }: &FolderMember) -> Value {
         let permissions = match member.role {
             MemberRole::Viewer => READ,
-            MemberRole::Editor if entry.record.is_folder() => READ | UPDATE | CREATE | DELETE,
-            MemberRole::Editor => READ | UPDATE,
+            MemberRole::Editor | MemberRole::Manager if entry.record.is_folder() => READ | UPDATE | CREATE | DELETE,
+            MemberRole::Editor | MemberRole::Manager => READ | UPDATE,
         };
         let kind = if *is_team { WITH_TEAM } else { WITH_USER };
         let share = json!({

@@ -1,0 +1,136 @@
+//! Team spaces: `GET` and `POST /spaces`, `PATCH` and `DELETE /spaces/{name}`, `GET` and `POST /spaces/{name}/members`,
+//! `DELETE /spaces/{name}/members/{user}`, `DELETE /spaces/{name}/teams/{team}`
+
+use axum::Json;
+use axum::extract::{Path, Query, State};
+use bytes::Bytes;
+use http::StatusCode;
+use onggi_cluster::id::EntryId;
+use onggi_cluster::metadata::account::UserRecord;
+use onggi_cluster::metadata::names::check_user_name;
+use onggi_cluster::metadata::tree::MemberRole;
+use onggi_cluster::metadata::tree::command::At;
+use onggi_services::Principal;
+use onggi_services::drive::actor::Actor;
+use onggi_services::drive::shares::{FolderMember, ShareError};
+use serde::Deserialize;
+
+use crate::AdminApi;
+use crate::error::{AdminError, Result};
+use crate::message::space::{CreateSpace, Space, SpaceMember, SpaceMembers, SpaceRole, Spaces, UpdateSpace};
+use crate::operations::wire;
+
+const WHOLE: At = At::Entry(EntryId::ROOT);
+
+pub async fn create(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Space>> {
+    let CreateSpace { name, quota_bytes } = wire::parse(&body)?;
+    let name = name.trim();
+    check_user_name(name).map_err(AdminError::invalid)?;
+    api.services.shares.create_space(name, quota_bytes).await.map_err(of_share)?;
+    tracing::info!(target: "onggi::audit", space = name, "a space was created");
+    Ok(Json(shown(&api, find(&api, name).await?).await?))
+}
+
+pub async fn list(State(api): State<AdminApi>) -> Result<Json<Spaces>> {
+    let mut spaces = Vec::new();
+    for space in api.services.shares.spaces().await? {
+        spaces.push(shown(&api, space).await?);
+    }
+    Ok(Json(Spaces { spaces }))
+}
+
+pub async fn update(State(api): State<AdminApi>, Path(name): Path<String>, body: Bytes) -> Result<Json<Space>> {
+    let UpdateSpace { quota_bytes } = wire::parse(&body)?;
+    let space = find(&api, &name).await?;
+    api.services.identity.set_quota(space.id, quota_bytes).await?;
+    Ok(Json(shown(&api, UserRecord { quota_bytes, ..space }).await?))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Deletion {
+    #[serde(default)]
+    with_files: bool,
+}
+
+/// A space that has files is only deleted if `with_files` is set.
+pub async fn delete(
+    State(api): State<AdminApi>,
+    Path(name): Path<String>,
+    Query(Deletion { with_files }): Query<Deletion>,
+) -> Result<StatusCode> {
+    let space = find(&api, &name).await?;
+    api.services.identity.delete_user(space.id, with_files).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub async fn members(State(api): State<AdminApi>, Path(name): Path<String>) -> Result<Json<SpaceMembers>> {
+    let owner = owner(&api, &name).await?;
+    let members = api.services.shares.members(&owner, WHOLE).await.map_err(of_share)?;
+    Ok(Json(SpaceMembers { members: members.into_iter().map(shown_member).collect() }))
+}
+
+/// Adds a member, or changes the role of one.
+pub async fn add(State(api): State<AdminApi>, Path(name): Path<String>, body: Bytes) -> Result<Json<SpaceMember>> {
+    let asked: SpaceMember = wire::parse(&body)?;
+    let owner = owner(&api, &name).await?;
+    let role = match asked.role {
+        SpaceRole::Viewer => MemberRole::Viewer,
+        SpaceRole::Editor => MemberRole::Editor,
+        SpaceRole::Manager => MemberRole::Manager,
+    };
+    let added = match asked.team {
+        true => api.services.shares.set_team(&owner, WHOLE, &asked.name, role).await,
+        false => api.services.shares.set_member(&owner, WHOLE, &asked.name, role).await,
+    };
+    Ok(Json(shown_member(added.map_err(of_share)?)))
+}
+
+pub async fn remove(State(api): State<AdminApi>, Path((name, user)): Path<(String, String)>) -> Result<StatusCode> {
+    let owner = owner(&api, &name).await?;
+    api.services.shares.remove_member(&owner, WHOLE, &user).await.map_err(of_share)?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub async fn remove_team(
+    State(api): State<AdminApi>,
+    Path((name, team)): Path<(String, String)>,
+) -> Result<StatusCode> {
+    let owner = owner(&api, &name).await?;
+    api.services.shares.remove_team(&owner, WHOLE, &team).await.map_err(of_share)?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn find(api: &AdminApi, name: &str) -> Result<UserRecord> {
+    api.services.shares.space_by_name(name).await?.ok_or_else(|| AdminError::not_found("such space"))
+}
+
+/// The services only know owners, so an admin sets members in the name of the space.
+async fn owner(api: &AdminApi, name: &str) -> Result<Actor> {
+    Ok(Actor::new(Principal::new(find(api, name).await?, String::new()), "admin".to_owned()))
+}
+
+async fn shown(api: &AdminApi, space: UserRecord) -> Result<Space> {
+    let owner = Principal::new(space.clone(), String::new());
+    let buckets = api.services.buckets.summaries(&owner).await?;
+    let used_bytes: u64 = buckets.iter().map(|bucket| bucket.counters.bytes).sum();
+    let UserRecord { id, name, enabled, quota_bytes, created_ms, .. } = space;
+    Ok(Space { id: id.0, name, enabled, quota_bytes, used_bytes, created_ms })
+}
+
+fn shown_member(FolderMember { user, is_team, member, .. }: FolderMember) -> SpaceMember {
+    let role = match member.role {
+        MemberRole::Viewer => SpaceRole::Viewer,
+        MemberRole::Editor => SpaceRole::Editor,
+        MemberRole::Manager => SpaceRole::Manager,
+    };
+    SpaceMember { name: user, team: is_team, role }
+}
+
+fn of_share(error: ShareError) -> AdminError {
+    match error {
+        ShareError::Service(error) => error.into(),
+        ShareError::Account(error) => error.into(),
+        error => AdminError::invalid(error.to_string()),
+    }
+}

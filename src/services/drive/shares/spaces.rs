@@ -1,0 +1,112 @@
+//! Team spaces: users that nobody signs in as, whose whole drive has members (docs/files/teams.md).
+//! Owns: creating and finding them, and which roles an entry can give.
+//! Does not own: their quota and their deletion, which are those of any user (`identity`).
+
+use std::collections::BTreeSet;
+
+use onggi_cluster::id::{EntryId, UserId};
+use onggi_cluster::metadata::account::{UserRecord, query, space, team};
+use onggi_cluster::metadata::bucket::{self, BucketRecord};
+use onggi_cluster::metadata::outcome::Refusal;
+use onggi_cluster::metadata::system_change::SystemChange;
+use onggi_cluster::metadata::tree::MemberRole;
+use onggi_storage_engine::format::Level;
+
+use super::{Result, ShareError, ShareService};
+use crate::accounts::user_name;
+use crate::drive::actor::Actor;
+use crate::drive::{bucket_names, name};
+use crate::{Error, Principal};
+
+/// Managers who get mail of one upload. Each costs a command.
+const TOLD_MAX: usize = 20;
+
+impl ShareService {
+    /// The name must have passed `check_user_name`. The drive is created at its first use.
+    pub async fn create_space(&self, name: &str, quota_bytes: Option<u64>) -> Result<()> {
+        if name::entry_name(name).is_err() {
+            return Err(ShareError::Invalid("the name of a space must also be valid for a folder"));
+        }
+        self.metadata.require_level(Level(3)).await?;
+        let typed = name.to_owned();
+        if self.metadata.read_system(move |view| user_name::is_respelling(view, &typed)).await? {
+            return Err(Error::Refused(Refusal::UserExists).into());
+        }
+        self.metadata.commit_system(SystemChange::CreateSpace { name: name.to_owned(), quota_bytes }).await?;
+        Ok(())
+    }
+
+    /// Returns all spaces, in the order of their names.
+    pub async fn spaces(&self) -> crate::Result<Vec<UserRecord>> {
+        let mut spaces = self.metadata.read_system(space::spaces).await?;
+        spaces.sort_by_cached_key(|space| name::folded(&space.name));
+        Ok(spaces)
+    }
+
+    /// Takes the name as people type it.
+    pub async fn space_by_name(&self, name: &str) -> crate::Result<Option<UserRecord>> {
+        let typed = name.to_owned();
+        self.metadata.read_system(move |view| user_name::find_space(view, &typed)).await
+    }
+
+    /// Returns the buckets of the spaces that the user is a member of.
+    pub async fn buckets_of_spaces(&self, who: &Principal) -> crate::Result<Vec<BucketRecord>> {
+        let notes = self.notes(who.user).await?;
+        let mut buckets = Vec::new();
+        for (id, folder) in notes.into_keys() {
+            if folder != EntryId::ROOT {
+                continue;
+            }
+            let found = self.metadata.read_system(move |view| query::user(view, id)).await?;
+            let Some(found) = found.filter(|found| found.enabled) else { continue };
+            let owner = Principal::new(found, String::new());
+            match self.drive.check_role(&owner, who.user, MemberRole::Viewer).await {
+                Err(Error::Refused(Refusal::NotAMember)) => continue,
+                checked => checked?,
+            }
+            let (key, names) = (id.owner_key(), bucket_names(&owner));
+            let read = self.metadata.read_owner(key, move |view| {
+                let mut found: Vec<BucketRecord> = Vec::new();
+                for name in &names {
+                    found.extend(bucket::query::bucket(view, key, name)?);
+                }
+                Ok(found)
+            });
+            buckets.extend(read.await?);
+        }
+        Ok(buckets)
+    }
+
+    /// Only a space shares its whole drive, and only that has managers.
+    pub(super) async fn check_shareable(&self, actor: &Actor, entry: EntryId, role: MemberRole) -> Result<()> {
+        match (entry == EntryId::ROOT, role) {
+            (true, _) if self.is_space(actor.principal.user).await? => Ok(()),
+            (true, _) => Err(ShareError::Invalid("share a folder, not the whole drive")),
+            (false, MemberRole::Manager) => Err(ShareError::Invalid("only a whole team space has managers")),
+            (false, MemberRole::Viewer | MemberRole::Editor) => Ok(()),
+        }
+    }
+
+    pub(super) async fn is_space(&self, user: UserId) -> crate::Result<bool> {
+        self.metadata.read_system(move |view| space::is_space(view, user)).await
+    }
+
+    /// Returns the first enabled people who manage the actor's space, themselves or through a team.
+    pub(super) async fn managers(&self, actor: &Actor) -> crate::Result<BTreeSet<UserId>> {
+        let mut members = self.drive.members(actor, EntryId::ROOT).await?;
+        members.retain(|(_, member)| member.role == MemberRole::Manager);
+        let read = self.metadata.read_system(move |view| {
+            let mut people: BTreeSet<UserId> = BTreeSet::new();
+            for (holder, _) in &members {
+                for user in team::members(view, *holder, TOLD_MAX)?.into_iter().chain([*holder]) {
+                    if people.len() == TOLD_MAX {
+                        return Ok(people);
+                    }
+                    people.extend(query::user(view, user)?.filter(|user| user.enabled).map(|user| user.id));
+                }
+            }
+            Ok(people)
+        });
+        read.await
+    }
+}

@@ -1,0 +1,65 @@
+//! Roles in team spaces, and members who act in the name of a space (docs/internals/authorization.md).
+//! Does not own: the spaces and their members (`shares::spaces`), what a role allows in S3 (`access`).
+//! Invariant: a member changes something in the name of a space only while they have the role for it (`standing`).
+
+use onggi_cluster::id::{EntryId, UserId};
+use onggi_cluster::metadata::bucket;
+use onggi_cluster::metadata::outcome::Refusal;
+use onggi_cluster::metadata::tree::{self, MemberRole};
+
+use super::actor::Actor;
+use super::links::rank;
+use super::{DriveService, bucket_names, space};
+use crate::Principal;
+use crate::access::standing;
+use crate::accounts::teams::TeamService;
+use crate::error::{Error, Result};
+use crate::metadata_access::MetadataAccess;
+
+/// Returns the best role of a user and their teams in the drive whose bucket has one of these names. The drive of a
+/// person has no members.
+pub(crate) async fn role_in(
+    metadata: &MetadataAccess,
+    (owner, names): (UserId, Vec<String>),
+    user: UserId,
+) -> Result<Option<MemberRole>> {
+    let teams = TeamService::new(metadata.clone());
+    let (owner, mut holders) = (owner.owner_key(), teams.recently_of_user(user).await?);
+    holders.push(user);
+    let read = metadata.read_owner(owner, move |view| {
+        let mut roles: Vec<MemberRole> = Vec::new();
+        for name in &names {
+            let Some(found) = bucket::query::bucket(view, owner, name)? else { continue };
+            for holder in &holders {
+                let member = tree::query::member(view, space(owner, found.id), EntryId::ROOT, *holder)?;
+                roles.extend(member.map(|member| member.role));
+            }
+        }
+        Ok(roles.into_iter().max_by_key(|role| rank(*role)))
+    });
+    read.await
+}
+
+impl DriveService {
+    /// Lets a member of a space act as its owner, if they have at least this role. An owner stays as they are.
+    pub async fn as_owner(&self, actor: Actor, least: MemberRole) -> Result<Actor> {
+        let Actor { principal, device, member, deputy } = actor;
+        let Some(member) = member else { return Ok(Actor { principal, device, member: None, deputy }) };
+        let user = member.user;
+        self.check_role(&principal, user, least).await?;
+        let (drive, owner) = (self.clone(), principal.clone());
+        standing::rests_on(move || {
+            let (drive, owner) = (drive.clone(), owner.clone());
+            async move { drive.check_role(&owner, user, least).await }
+        });
+        Ok(Actor { principal, device, member: None, deputy: Some(Box::new(member)) })
+    }
+
+    pub(super) async fn check_role(&self, owner: &Principal, user: UserId, least: MemberRole) -> Result<()> {
+        match Box::pin(role_in(&self.metadata, (owner.user, bucket_names(owner)), user)).await? {
+            Some(role) if rank(role) >= rank(least) => Ok(()),
+            Some(_) => Err(Error::Refused(Refusal::RoleForbids)),
+            None => Err(Error::Refused(Refusal::NotAMember)),
+        }
+    }
+}
