@@ -52,7 +52,9 @@
     {:else if route.page === 'photos'}
       {#await import('./pages/Photos.svelte') then { default: Photos }}<Photos />{:catch error}{@render failed(error)}{/await}
     {:else if route.page === 'trash'}
-      {#await import('./pages/Trash.svelte') then { default: Trash }}<Trash />{:catch error}{@render failed(error)}{/await}
+      {#key route.home}
+        {#await import('./pages/Trash.svelte') then { default: Trash }}<Trash home={route.home} />{:catch error}{@render failed(error)}{/await}
+      {/key}
     {:else if route.page === 'with-me'}
       {#await import('./pages/WithMe.svelte') then { default: WithMe }}<WithMe />{:catch error}{@render failed(error)}{/await}
     {:else if route.page === 'shared'}

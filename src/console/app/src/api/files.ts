@@ -1,17 +1,13 @@
 // API calls for files: the tree, its revisions and its trash.
 import { ApiError, call } from './http'
-import { placed, placeOf } from './place'
+import { callAt, placeOf } from './place'
 import type { Entry, FileEntry, Happening, ListPage, Revision, Rewound, TrashItem } from './types'
 
 const PAGE_ENTRIES = 2000
 
 const post = <T>(operation: string, body: unknown, signal?: AbortSignal) => call<T>('POST', `/files/${operation}`, body, signal)
 
-/** Calls an operation for an item in the drive to which it belongs, which may be another user's. */
-async function ask<T>(operation: string, thing: string, body: (inner: string) => unknown, signal?: AbortSignal): Promise<T> {
-  const { root, inner } = placeOf(thing)
-  return placed(await post<T>(root ? `${operation}?root=${root}` : operation, body(inner), signal), root)
-}
+const ask = <T>(operation: string, thing: string, body: (inner: string) => unknown, signal?: AbortSignal) => callAt<T>(`/files/${operation}`, thing, body, signal)
 
 /** Moves or copies an entry within a drive. Refused between drives, where the content would have to be stored again. */
 function relocate(operation: string, from: string, to: string, autorename: boolean): Promise<Entry> {
@@ -52,34 +48,35 @@ export const revisions = (path: string, beforeRev?: string) =>
   ask<{ entries: Revision[]; has_more: boolean }>('list_revisions', path, (path) => ({ path, limit: 50, before_rev: beforeRev }))
 export const restore = (path: string, rev: string) => ask<FileEntry>('restore', path, (path) => ({ path, rev }))
 export const updateRevision = (path: string, rev: string, change: { keep_forever?: boolean; label?: string }) =>
-  post<unknown>('update_revision', { path, rev, ...change })
-export const deleteRevision = (path: string, rev: string) => post<FileEntry>('delete_revision', { path, rev })
+  ask<unknown>('update_revision', path, (path) => ({ path, rev, ...change }))
+export const deleteRevision = (path: string, rev: string) => ask<FileEntry>('delete_revision', path, (path) => ({ path, rev }))
 
-export const listTrash = (cursor?: string) =>
-  post<{ items: TrashItem[]; cursor: string; has_more: boolean }>('list_trash', { cursor, limit: 500 })
+/** `home` is the prefix of a team space, or empty. */
+export const listTrash = (home: string, cursor?: string) =>
+  ask<{ items: TrashItem[]; cursor: string; has_more: boolean }>('list_trash', home, () => ({ cursor: bare(cursor), limit: 500 }))
 export const undelete = (trashed: string) => ask<Entry>('undelete', trashed, (trashed) => ({ trashed }))
-export const purge = (trashed: string) => post<unknown>('purge', { trashed })
-export const emptyTrash = () => post<unknown>('purge', { all: true })
+export const purge = (trashed: string) => ask<unknown>('purge', trashed, (trashed) => ({ trashed }))
+export const emptyTrash = (home: string) => ask<unknown>('purge', home, () => ({ all: true }))
 
 /** Repeats the request until the whole folder is restored. */
 export async function rewind(path: string, to: string, preview: boolean): Promise<Rewound> {
   const sum: Rewound = { restored: 0, moved: 0, removed: 0, reset: 0, lost: 0 }
   let cursor: string | null | undefined
   do {
-    const done: Rewound & { cursor: string | null } = await post('rewind', { path, to, preview, cursor })
+    const done: Rewound & { cursor: string | null } = await ask('rewind', path, (path) => ({ path, to, preview, cursor: bare(cursor) }))
     for (const name of Object.keys(sum) as (keyof Rewound)[]) sum[name] += done[name]
     cursor = done.cursor
   } while (cursor)
   return sum
 }
 
-export const allowDeletes = (device: string) => post<unknown>('mass_delete/allow', { device })
+export const allowDeletes = (home: string, device: string) => ask<unknown>('mass_delete/allow', home, () => ({ device }))
 
 /** Repeats the request until all deletions are undone. */
-export async function undoDeletes(device: string): Promise<number> {
+export async function undoDeletes(home: string, device: string): Promise<number> {
   let count = 0
   for (;;) {
-    const done = await post<{ entries: number; has_more: boolean }>('mass_delete/undo', { device })
+    const done = await ask<{ entries: number; has_more: boolean }>('mass_delete/undo', home, () => ({ device }))
     count += done.entries
     if (!done.has_more) return count
   }

@@ -1,5 +1,5 @@
 // API calls for share links.
-import { call } from './http'
+import { callAt, placeOf } from './place'
 import type { Role, ShareLink } from './types'
 
 export interface NewLink {
@@ -10,11 +10,11 @@ export interface NewLink {
   max_downloads?: number
 }
 
-export const create = (link: NewLink) => call<ShareLink>('POST', '/links/create', link)
+export const create = (link: NewLink) => callAt<ShareLink>('/links/create', link.path, (path) => ({ ...link, path }))
 /** Fields that are left out stay as they are, and `null` removes a restriction. */
 export const update = (id: string, terms: { expires?: string | null; password?: string | null; max_downloads?: number | null }) =>
-  call<ShareLink>('POST', '/links/update', { id, ...terms })
-export const revoke = (id: string) => call('POST', '/links/revoke', { id })
+  callAt<ShareLink>('/links/update', id, (id) => ({ id, ...terms }))
+export const revoke = (id: string) => callAt('/links/revoke', id, (id) => ({ id }))
 
 const PAGES_MAX = 10
 
@@ -22,9 +22,9 @@ export async function list(path?: string): Promise<ShareLink[]> {
   const all: ShareLink[] = []
   let cursor: string | null | undefined
   for (let pages = 0; pages < PAGES_MAX && cursor !== null; pages++) {
-    const page: { links: ShareLink[]; cursor: string | null } = await call('POST', '/links/list', { path, cursor })
+    const page: { links: ShareLink[]; cursor: string | null } = await callAt('/links/list', path ?? '', (inner) => ({ path: path && inner, cursor }))
     all.push(...page.links)
-    cursor = page.cursor
+    cursor = page.cursor && placeOf(page.cursor).inner
   }
   return all
 }

@@ -1,9 +1,9 @@
 // API calls for folders and files that users share with each other.
 import { call } from './http'
-import { homeAt, placed, placeOf } from './place'
+import { callAt, homeAt, placed, placeOf } from './place'
 import type { FileEntry } from './types'
 
-export type MemberRole = 'viewer' | 'editor'
+export type MemberRole = 'viewer' | 'editor' | 'manager'
 
 export interface Member {
   user: string
@@ -14,6 +14,8 @@ export interface SharedFolder {
   root: string
   name: string
   owner: string
+  /** Set for a whole team space. */
+  space?: true
   role: MemberRole
   /** The team that has this role, unless the user has it. */
   team?: string
@@ -22,11 +24,11 @@ export interface SharedFolder {
   entry?: FileEntry
 }
 
-export const set = (path: string, user: string, role: MemberRole) => call<Member>('POST', '/members/set', { path, user, role })
-export const remove = (path: string, user: string) => call('POST', '/members/remove', { path, user })
+export const set = (path: string, user: string, role: MemberRole) => callAt<Member>('/members/set', path, (path) => ({ path, user, role }))
+export const remove = (path: string, user: string) => callAt('/members/remove', path, (path) => ({ path, user }))
 export const leave = (root: string) => call('POST', '/shared/leave', { root })
 
-export const list = (path: string) => call<{ members: Member[]; teams: { team: string; role: MemberRole }[] }>('POST', '/members/list', { path })
+export const list = (path: string) => callAt<{ members: Member[]; teams: { team: string; role: MemberRole }[] }>('/members/list', path, (path) => ({ path }))
 
 /** Returns the number of members for each of at most 100 paths. */
 export const count = async (paths: string[]) => (await call<{ counts: number[] }>('POST', '/members/count', { paths })).counts

@@ -1,6 +1,8 @@
 // The drive to which an item belongs. Paths in the page cover all drives: `/:ROOT/a` is in a folder that another user
 // shares, all other paths are in the user's own drive. Names cannot contain colons, so no folder of the user's own can
 // have such a name. Ids and cursors of the server get the same prefix.
+import { call } from './http'
+
 const SHARED = /^\/:(\d+-[0-9a-f]{16})/
 
 export interface Place {
@@ -27,4 +29,10 @@ export function placed<T>(answer: T, root: string): T {
   const names = ['path', 'id', 'cursor', 'trashed']
   const named = (key: string, value: unknown) => (typeof value === 'string' && names.includes(key) ? home + (value === '/' ? '' : value) : value)
   return JSON.parse(JSON.stringify(answer), named) as T
+}
+
+/** Calls an operation for an item in the drive to which it belongs, which may be another user's. */
+export async function callAt<T>(route: string, thing: string, body: (inner: string) => unknown, signal?: AbortSignal): Promise<T> {
+  const { root, inner } = placeOf(thing)
+  return placed(await call<T>('POST', root ? `${route}?root=${root}` : route, body(inner), signal), root)
 }

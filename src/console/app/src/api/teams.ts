@@ -1,6 +1,7 @@
 // API calls for teams: managing them, as `onggi admin team` does, and sharing with them.
 import { call } from './http'
 import type { MemberRole } from './members'
+import { callAt } from './place'
 
 export interface Team {
   id: number
@@ -26,5 +27,5 @@ export const members = async (name: string) => (await call<{ members: TeamMember
 export const add = (name: string, user: string) => call('POST', `${named(name)}/members`, { user })
 export const remove = (name: string, user: string) => call('DELETE', `${named(name)}/members/${encodeURIComponent(user)}`)
 
-export const share = (path: string, team: string, role: MemberRole) => call('POST', '/members/set_team', { path, team, role })
-export const unshare = (path: string, team: string) => call('POST', '/members/remove_team', { path, team })
+export const share = (path: string, team: string, role: MemberRole) => callAt('/members/set_team', path, (path) => ({ path, team, role }))
+export const unshare = (path: string, team: string) => callAt('/members/remove_team', path, (path) => ({ path, team }))

@@ -1,5 +1,6 @@
 // API calls for work that takes long: folders that are given to another owner, and copies of large folders.
 import { call } from './http'
+import { callAt } from './place'
 
 export interface Transfer {
   id: string
@@ -24,7 +25,7 @@ export interface Copy {
 
 export type Answer = 'accept' | 'decline' | 'cancel'
 
-export const give = (path: string, user: string) => call<Transfer>('POST', '/transfers/create', { path, user })
+export const give = (path: string, user: string) => callAt<Transfer>('/transfers/create', path, (path) => ({ path, user }))
 export const answer = (verb: Answer, transfer: string) => call<Transfer>('POST', `/transfers/${verb}`, { transfer })
 export const list = async () => (await call<{ transfers: Transfer[] }>('POST', '/transfers/list', {})).transfers
 export const copies = async () => (await call<{ copies: Copy[] }>('POST', '/files/list_copies', {})).copies

@@ -2,6 +2,7 @@
 <script lang="ts">
   import { untrack, type Snippet } from 'svelte'
   import * as account from '../api/account'
+  import { homeAt, homeOf } from '../api/place'
   import type { Account as AccountInfo, Entry } from '../api/types'
   import { remove } from '../folder/actions'
   import { office } from '../folder/office.svelte'
@@ -17,10 +18,10 @@
   import IconButton from '../ui/IconButton.svelte'
   import Jar from '../ui/Jar.svelte'
   import Notice from '../ui/Notice.svelte'
-  import { managing, t, type Word } from '../words/words'
+  import { harmless, managing, t, type Word } from '../words/words'
   import Account from './Account.svelte'
   import { isPlain, isServed, secureAddress } from './plain'
-  import { bucketSearchAddress, router, searchAddress } from './route.svelte'
+  import { bucketSearchAddress, driveAddress, router, searchAddress } from './route.svelte'
   import Held from '../panels/Held.svelte'
   import { ownDrive } from '../upload/door'
   import { tray } from '../upload/tray.svelte'
@@ -55,7 +56,8 @@
   let target = $state('')
   let box = $state<HTMLInputElement>()
 
-  const page = $derived(router.route.page === 'bucket' ? 'buckets' : router.route.page)
+  const home = $derived(router.route.page === 'drive' ? homeOf(router.route.path) : router.route.page === 'trash' ? router.route.home : '')
+  const page = $derived(shared.isInSpace(home) ? home : router.route.page === 'bucket' ? 'buckets' : router.route.page)
 
   const searchText = $derived(router.route.page === 'bucket' ? t('search_bucket', { name: router.route.name }) : t('search'))
 
@@ -127,6 +129,14 @@
   </a>
 {/snippet}
 
+{#snippet spaces()}
+  {#each shared.spaces as { root, name } (root)}
+    <li class="later space">
+      <a href={driveAddress(homeAt(root))} onclick={follow} aria-current={homeAt(root) === page ? 'page' : undefined}><Icon name="people" /><span>{harmless(name)}</span></a>
+    </li>
+  {/each}
+{/snippet}
+
 <a class="skip" href="#content">{t('skip')}</a>
 <div class="shell">
   <header>
@@ -141,7 +151,7 @@
   </header>
   <nav aria-label={t('nav')}>
     <ul>
-      {#each rooms as room (room.page)}<li class={{ later: !room.isFirst, apart: room.page === 'buckets' }}>{@render link(room)}</li>{/each}
+      {#each rooms as room (room.page)}<li class={{ later: !room.isFirst, apart: room.page === 'buckets' }}>{@render link(room)}</li>{#if room.page === 'drive'}{@render spaces()}{/if}{/each}
       <li class="narrow">
         <button type="button" aria-haspopup="dialog" aria-current={rooms.some((room) => room.page === page && !room.isFirst) ? 'page' : undefined} onclick={() => (moreOpen = true)}>
           <Icon name="more" /><span>{t('nav_more')}</span>
@@ -160,6 +170,7 @@
 {#if moreOpen}
   <Dialog title={t('nav_more')} close={() => (moreOpen = false)}>
     <ul class="more">
+      {@render spaces()}
       {#each rooms.filter((room) => !room.isFirst) as room (room.page)}<li>{@render link(room)}</li>{/each}
     </ul>
   </Dialog>
@@ -253,6 +264,13 @@
     background: none;
     border: 0;
     border-radius: var(--radius);
+  }
+  .space span {
+    flex: 1;
+    min-width: 0;
+    overflow: hidden;
+    text-overflow: ellipsis;
+    white-space: nowrap;
   }
   li a:hover {
     background: var(--surface-hover);

@@ -1,4 +1,6 @@
 // Maps the URL to a page. Only the URL stores which page is open.
+import { homeOf } from '../api/place'
+
 export type ServerTab = 'users' | 'teams' | 'cluster' | 'requests'
 
 /** `folder` is where the search was begun, and `isWithin` limits it to that. The other fields may be empty, too. */
@@ -17,7 +19,9 @@ export type Route =
   | { page: 'bucket'; name: string; folder: string; query: string; settings: boolean }
   /** `bucket`: the one that a program will use. Empty for the user's drive. */
   | { page: 'connect'; bucket: string }
-  | { page: 'buckets' | 'recent' | 'starred' | 'photos' | 'trash' | 'with-me' | 'shared' | 'devices' }
+  | { page: 'buckets' | 'recent' | 'starred' | 'photos' | 'with-me' | 'shared' | 'devices' }
+  /** `home`: the prefix of a team space. Empty for the user's drive. */
+  | { page: 'trash'; home: string }
   | { page: 'overview' }
   | { page: 'mail' }
   | { page: 'server'; tab: ServerTab }
@@ -40,10 +44,11 @@ export function routeOf(pathname: string, search: string): Route {
     }
     case 'connect':
       return { page: 'connect', bucket: new URLSearchParams(search).get('bucket') ?? '' }
+    case 'trash':
+      return { page: 'trash', home: homeOf(new URLSearchParams(search).get('in') ?? '') }
     case 'recent':
     case 'starred':
     case 'photos':
-    case 'trash':
     case 'with-me':
     case 'shared':
     case 'devices':
@@ -78,6 +83,8 @@ export function bucketAddress(name: string, folder = ''): string {
 export function bucketSearchAddress(name: string, folder: string, query: string): string {
   return bucketAddress(name, folder) + (query && `${folder ? '&' : '?'}q=${encodeURIComponent(query)}`)
 }
+
+export const trashAddress = (home: string): string => `/trash?in=${home}`
 
 export const settingsAddress = (bucket: string): string => `${bucketAddress(bucket)}?settings`
 

@@ -123,7 +123,7 @@ export function menuOf(entries: Entry[], among: Entry[]): Item[] {
     edit && { word: 'edit', icon: 'pen', run: edit, isExtra: true },
     { word: 'download', icon: 'download', run: () => download(entries, { file: files.contentAddress, archive: files.archiveAddress }, isAll) },
     one && !isInFolder && { word: 'show_folder', icon: 'folder', run: () => router.go(driveAddress(parentOf(one.path))), isExtra: true },
-    one && !isShared(one.path) && { word: 'share', icon: 'link', run: () => (dialogs.open = { is: 'share', entry: one }) },
+    one && shared.isManaged(one.path) && { word: 'share', icon: 'link', run: () => (dialogs.open = { is: 'share', entry: one }) },
     !entries.some(({ path }) => isShared(path)) && { word: stars.areOnAll(entries) ? 'star_remove' : 'star_add', icon: 'star', run: () => void toggleStars(entries), isPlain: true },
     file && { word: 'comments', icon: 'comment', run: () => (dialogs.open = { is: 'comments', entry: file }), isExtra: true },
     isOpen && one && { word: 'rename', icon: 'pen', run: () => (dialogs.open = { is: 'rename', entry: one }) },
@@ -131,8 +131,8 @@ export function menuOf(entries: Entry[], among: Entry[]): Item[] {
     isOpen && { word: 'copy', icon: 'copy', run: () => (dialogs.open = { is: 'copy', entries }) },
     isOpen && file && { word: 'versions', icon: 'history', run: () => (dialogs.open = { is: 'versions', entry: file, among }) },
     isOpen && one?.type === 'folder' && { word: 'activity', icon: 'pulse', run: () => (dialogs.open = { is: 'activity', folder: one.path }), isExtra: true },
-    one?.type === 'folder' && !isShared(one.path) && { word: 'rewind', icon: 'history', run: () => (dialogs.open = { is: 'rewind', folder: one.path }) },
-    one?.type === 'folder' && !isShared(one.path) && { word: 'give', icon: 'people', run: () => (dialogs.open = { is: 'give', entry: one }), isExtra: true },
+    one?.type === 'folder' && shared.isManaged(one.path) && { word: 'rewind', icon: 'history', run: () => (dialogs.open = { is: 'rewind', folder: one.path }) },
+    one?.type === 'folder' && shared.isManaged(one.path) && { word: 'give', icon: 'people', run: () => (dialogs.open = { is: 'give', entry: one }), isExtra: true },
     isOpen && { word: 'delete', icon: 'trash', run: () => void remove(entries), danger: true },
   ]
   return all.filter((item) => !!item)

@@ -12,6 +12,7 @@ class Shared {
   #told = 0
   #key = ''
   unseen = $derived((this.folders ?? []).filter(({ since }) => Date.parse(since) > this.#seen))
+  spaces = $derived((this.folders ?? []).filter(({ space }) => space).sort((a, b) => a.name.localeCompare(b.name)))
 
   belongTo(user: string): void {
     this.#key = `onggi.seen.${user}`
@@ -55,6 +56,15 @@ class Shared {
   /** Whether the user may only read there. */
   isForLooking(path: string): boolean {
     return this.#at(path)?.role === 'viewer'
+  }
+
+  isInSpace(path: string): boolean {
+    return this.#at(path)?.space === true
+  }
+
+  /** Whether the user may do there what an owner may. */
+  isManaged(path: string): boolean {
+    return !homeOf(path) || this.#at(path)?.role === 'manager'
   }
 
   #newest(): number {

@@ -30,7 +30,7 @@
   import { receive } from '../upload/receive'
   import { tray } from '../upload/tray.svelte'
   import { inWords } from '../words/errors'
-  import { t } from '../words/words'
+  import { managing, t } from '../words/words'
 
   const { path }: { path: string } = $props()
   const selection = new Selection()
@@ -39,7 +39,7 @@
   const home = $derived(homeOf(path))
   const dropOn = (to: string) => (to === path || shared.isForLooking(to) ? undefined : () => void actions.move(chosen, to))
   const steps = $derived([
-    ...(home ? [{ title: t('nav_with_me'), address: '/with-me' }] : [{ title: t('files_home'), address: driveAddress(''), drop: dropOn('') }]),
+    ...(shared.isInSpace(path) ? [] : home ? [{ title: t('nav_with_me'), address: '/with-me' }] : [{ title: t('files_home'), address: driveAddress(''), drop: dropOn('') }]),
     ...chain(path).map((step) => ({ title: shared.title(step), address: driveAddress(step), drop: dropOn(step) })),
   ])
   /** Links and members of a folder also reach everything below it. */
@@ -117,8 +117,8 @@
     <ViewSwitch />
     {#if !shared.isForLooking(path)}<IconButton icon="pulse" label={t('activity')} onclick={() => (dialogs.open = { is: 'activity', folder: path })} />{/if}
   {/snippet}
-  {#if !home}
-    {#if path}<Button title={t('share_title', { name })} onclick={share}><Icon name="link" size={18} />{t('share')}</Button>{/if}
+  {#if shared.isManaged(path)}
+    {#if path !== home}<Button title={t('share_title', { name })} onclick={share}><Icon name="link" size={18} />{t('share')}</Button>{/if}
     <Button title={t('rewind')} onclick={() => (dialogs.open = { is: 'rewind', folder: path })}><Icon name="history" size={18} /><span class={{ spare: path }}>{t('rewind')}</span></Button>
   {/if}
   {#if !shared.isForLooking(path)}
@@ -127,6 +127,9 @@
     <Button weight="main" onclick={() => fileInput?.click()}><Icon name="upload" size={18} />{t('upload_files')}</Button>
   {/if}
 </FolderBar>
+{#if shared.isInSpace(home)}
+  {#key home}{#await managing(import('../folder/SpaceBar.svelte')).catch(() => undefined) then loaded}{#if loaded}<loaded.default {home} />{/if}{/await}{/key}
+{/if}
 <input type="file" multiple hidden bind:this={fileInput} onchange={picked} data-role="files" />
 <input type="file" webkitdirectory hidden bind:this={folderInput} onchange={picked} data-role="folder" />
 

@@ -9,6 +9,7 @@
   import Mail from '../server/Mail.svelte'
   import RateLimits from '../server/RateLimits.svelte'
   import Requests from '../server/Requests.svelte'
+  import Spaces from '../server/Spaces.svelte'
   import Targets from '../server/Targets.svelte'
   import Teams from '../server/Teams.svelte'
   import Users from '../server/Users.svelte'
@@ -43,6 +44,7 @@
     <Cluster {overview} everyMs={LOOK_MS} />
   {:else if tab === 'teams'}
     <Teams />
+    <Spaces />
   {:else if tab === 'requests'}
     <Requests />
   {:else}

@@ -1,6 +1,7 @@
 <!-- Deleted entries, which can be restored. -->
 <script lang="ts">
   import * as files from '../api/files'
+  import { placeOf } from '../api/place'
   import type { Entry, TrashItem } from '../api/types'
   import { toasts } from '../app/toasts.svelte'
   import { attempt } from '../folder/actions'
@@ -15,6 +16,8 @@
   import Page from '../ui/Page.svelte'
   import { bytes, shortDate, t } from '../words/words'
 
+  /** The prefix of a team space, or empty. */
+  const { home }: { home: string } = $props()
   const PAGES_MAX = 20
   const DAY_MS = 86_400_000
   const selection = new Selection()
@@ -30,16 +33,19 @@
   const entries = $derived(items.map(listed).sort(inOrder(order)))
   const chosen = $derived(selection.entries(entries))
   const total = (some: Entry[]) => bytes(some.reduce((sum, entry) => sum + (sizeOf(entry) ?? 0), 0))
-  const menu: Item[] = [
+  const allActions: Item[] = [
     { word: 'trash_restore', icon: 'retry', run: () => void restore(chosen) },
     { word: 'purge', icon: 'trash', run: () => (sure = chosen), danger: true },
   ]
+  const mayPurge = $derived(shared.isManaged(home))
+  const menu = $derived(allActions.filter(({ danger }) => mayPurge || !danger))
+  const numberOf = ({ id }: Entry) => Number(placeOf(id).inner)
 
   async function load() {
     const found: TrashItem[] = []
     let page: { cursor?: string; has_more: boolean } = { has_more: true }
     for (let pages = 0; pages < PAGES_MAX && page.has_more; pages++) {
-      const answer = await files.listTrash(page.cursor)
+      const answer = await files.listTrash(home, page.cursor)
       found.push(...answer.items)
       page = answer
     }
@@ -59,13 +65,13 @@
     change(async () => {
       let path = ''
       // The last deleted first: a folder must be back before the files that were deleted from it earlier.
-      for (const { id } of some.toSorted((a, b) => Number(b.id) - Number(a.id))) path = (await files.undelete(id)).path
-      toasts.say(some.length === 1 ? t('trash_restored', { path }) : t('held_undone', { count: some.length }))
+      for (const { id } of some.toSorted((a, b) => numberOf(b) - numberOf(a))) path = (await files.undelete(id)).path
+      toasts.say(some.length === 1 ? t('trash_restored', { path: placeOf(path).inner }) : t('held_undone', { count: some.length }))
     })
 
   const purge = (what: Entry[] | 'all') =>
     change(async () => {
-      if (what === 'all') await files.emptyTrash()
+      if (what === 'all') await files.emptyTrash(home)
       else for (const { id } of what) await files.purge(id)
     })
 
@@ -77,14 +83,14 @@
   }
 </script>
 
-<Page title={t('nav_trash')}>
+<Page title={home ? t('space_trash', { name: shared.title(home) }) : t('nav_trash')}>
   {#snippet actions()}
     <div class="buttons">
       {#if chosen.length > 0}
         <EntryMenu items={menu} />
       {:else if entries.length > 0}
         <Button onclick={() => selection.all(entries)}>{t('select_all')}</Button>
-        <Button danger onclick={() => (sure = 'all')}>{t('trash_purge_all')}</Button>
+        {#if mayPurge}<Button danger onclick={() => (sure = 'all')}>{t('trash_purge_all')}</Button>{/if}
       {/if}
     </div>
   {/snippet}
@@ -94,7 +100,7 @@
     {order}
     sort={(wanted) => (order = wanted)}
     open={(entry) => selection.only(entries, entries.indexOf(entry))}
-    key={(event, some) => event.key === 'Delete' && some.length > 0 && (sure = some)}
+    key={(event, some) => mayPurge && event.key === 'Delete' && some.length > 0 && (sure = some)}
     items={menu}
     placeOf={(entry) => shared.place(entry.path)}
     times={{ heading: 'trash_deleted', of: timeOf }}

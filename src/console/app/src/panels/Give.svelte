@@ -4,6 +4,7 @@
   import * as transfers from '../api/transfers'
   import type { Entry } from '../api/types'
   import { jobs } from '../app/jobs.svelte'
+  import { shared } from '../folder/shared.svelte'
   import Button from '../ui/Button.svelte'
   import Dialog from '../ui/Dialog.svelte'
   import Field from '../ui/Field.svelte'
@@ -23,7 +24,7 @@
   $effect(() => input?.focus())
   $effect(() => {
     const [typed, left] = [user.trim(), new AbortController()]
-    const timer = setTimeout(() => typed && suggest(typed, left.signal).then((names) => (suggested = names), () => {}), TYPING_MS)
+    const timer = setTimeout(() => typed && suggest(typed, left.signal).then((names) => (suggested = names.users), () => {}), TYPING_MS)
     return () => {
       clearTimeout(timer)
       left.abort()
@@ -47,7 +48,7 @@
   <p>{t('give_text')}</p>
   <ShortForm submit={give}>
     <Field label={t('give_user')} required autocomplete="off" autocapitalize="none" list={id} {problem} bind:value={user} bind:input />
-    <datalist {id}>{#each suggested as name (name)}<option value={name}></option>{/each}</datalist>
+    <datalist {id}>{#each suggested as name (name)}<option value={name}></option>{/each}{#each shared.spaces.filter(({ role }) => role !== 'viewer') as { root, name } (root)}<option value={name}></option>{/each}</datalist>
     <Button type="submit" weight="main" disabled={busy}>{t('give_submit')}</Button>
   </ShortForm>
 </Dialog>

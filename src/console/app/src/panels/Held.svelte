@@ -7,7 +7,8 @@
   import Button from '../ui/Button.svelte'
   import { t } from '../words/words'
 
-  const { devices, answered }: { devices: HeldDevice[]; answered: () => void } = $props()
+  /** `home` is the prefix of a team space. */
+  const { home = '', devices, answered }: { home?: string; devices: HeldDevice[]; answered: () => void } = $props()
   let busy = $state(false)
 
   async function answer(what: () => Promise<string>) {
@@ -20,11 +21,11 @@
 
   const allow = (device: string) =>
     answer(async () => {
-      await files.allowDeletes(device)
+      await files.allowDeletes(home, device)
       return t('held_allowed', { device })
     })
 
-  const undo = (device: string) => answer(async () => t('held_undone', { count: await files.undoDeletes(device) }))
+  const undo = (device: string) => answer(async () => t('held_undone', { count: await files.undoDeletes(home, device) }))
 </script>
 
 <div role="alert">

@@ -1,6 +1,8 @@
 <!-- The users and teams that are members of a shared folder or file, and a form to add one. -->
 <script lang="ts">
   import * as members from '../api/members'
+  import { homeOf } from '../api/place'
+  import * as spaces from '../api/spaces'
   import * as teams from '../api/teams'
   import { toasts } from '../app/toasts.svelte'
   import { attempt } from '../folder/actions'
@@ -13,14 +15,19 @@
   type Kind = 'user' | 'team'
   type Member = { kind: Kind; name: string; role: members.MemberRole }
 
-  const { path }: { path: string } = $props()
-  const roles: members.MemberRole[] = ['viewer', 'editor']
+  /** An admin, who need not be a member, names a `space` instead of a path. */
+  const { path = '', space }: { path?: string; space?: string } = $props()
+  const roles: members.MemberRole[] = $derived(path === homeOf(path) ? ['viewer', 'editor', 'manager'] : ['viewer', 'editor'])
   const kinds: Kind[] = ['user', 'team']
   let list = $state.raw<Member[]>([])
   const wish = $state<Member>({ kind: 'user', name: '', role: 'viewer' })
 
   const load = () =>
     attempt(async () => {
+      if (space) {
+        list = (await spaces.members(space)).map(({ name, team, role }) => ({ kind: team ? 'team' : 'user', name, role }))
+        return
+      }
       const found = await members.list(path)
       list = [
         ...found.teams.map(({ team, role }): Member => ({ kind: 'team', name: team, role })),
@@ -29,7 +36,8 @@
     })
   void load()
 
-  const set = ({ kind, name, role }: Member) => (kind === 'team' ? teams.share : members.set)(path, name.trim(), role)
+  const set = ({ kind, name, role }: Member) =>
+    space ? spaces.add(space, { name: name.trim(), team: kind === 'team', role }) : (kind === 'team' ? teams.share : members.set)(path, name.trim(), role)
 
   const add = () =>
     attempt(async () => {
@@ -47,7 +55,7 @@
 
   const remove = ({ kind, name }: Member) =>
     attempt(async () => {
-      await (kind === 'team' ? teams.unshare : members.remove)(path, name)
+      await (space ? spaces.remove(space, name, kind === 'team') : (kind === 'team' ? teams.unshare : members.remove)(path, name))
       await load()
     })
 </script>

@@ -4,7 +4,7 @@
   import type { Rewound } from '../api/types'
   import { toasts } from '../app/toasts.svelte'
   import { attempt } from '../folder/actions'
-  import { nameOf } from '../folder/path'
+  import { shared } from '../folder/shared.svelte'
   import Button from '../ui/Button.svelte'
   import Dialog from '../ui/Dialog.svelte'
   import Field from '../ui/Field.svelte'
@@ -51,7 +51,7 @@
   }
 </script>
 
-<Dialog title={t('rewind_title', { name: nameOf(folder) || t('files_home') })} {close}>
+<Dialog title={t('rewind_title', { name: shared.title(folder) })} {close}>
   <form onsubmit={look}>
     <Field label={t('rewind_to')} type="datetime-local" step="1" required bind:value={when} />
     <p class="hint">{t('rewind_hint')}</p>

@@ -1,10 +1,10 @@
 <!-- The versions of a file, with author, time and device. Each can be restored. -->
 <script lang="ts">
   import * as files from '../api/files'
-  import { isShared } from '../api/members'
   import type { FileEntry, Revision } from '../api/types'
   import { toasts } from '../app/toasts.svelte'
   import { attempt } from '../folder/actions'
+  import { shared } from '../folder/shared.svelte'
   import Button from '../ui/Button.svelte'
   import Dialog from '../ui/Dialog.svelte'
   import Icon from '../ui/Icon.svelte'
@@ -57,7 +57,7 @@
           {#if revision.is_head}<span class="head">{t('version_head')}</span>{/if}
         </p>
         <p class="by">{t('version_by', { author: revision.author, device: revision.device, size: bytes(revision.size) })}</p>
-        {#if !isShared(entry.path)}
+        {#if shared.isManaged(entry.path)}
           <input
             type="text"
             aria-label={t('version_label')}

@@ -296,6 +296,8 @@ export const en = {
   member_role_of: 'Permission of {name}',
   member_viewer: 'can view',
   member_editor: 'can edit',
+  member_manager: 'can manage',
+  space_trash: 'Trash of {name}',
   member_add: 'Add',
   member_remove: 'Remove',
   member_remove_user: 'Remove {name}',

@@ -281,6 +281,8 @@ export const ko: Table = {
   member_role_of: '{name}의 권한',
   member_viewer: '보기 가능',
   member_editor: '편집 가능',
+  member_manager: '관리 가능',
+  space_trash: '{name}의 휴지통',
   member_add: '추가',
   member_remove: '제외',
   member_remove_user: '{name} 제외',
