@@ -1,0 +1,170 @@
+"""Team spaces: what each role may do at each door, that nobody becomes a space, and what stays when people leave."""
+
+import json
+import os
+import subprocess
+from dataclasses import replace
+
+import pytest
+
+from drive_user import PASSWORD, administer, s3_of
+from server import Server
+from test_drive_webdav import Dav
+from test_iam import code_of
+from test_replication import wait_until
+from test_single_sign_on import BINARY
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory):
+    server = Server.start(BINARY, tmp_path_factory.mktemp("spaces"), tls=True)
+    yield server
+    server.stop()
+
+
+@pytest.fixture(scope="module")
+def people(server):
+    return [Dav(server, name) for name in ("mia", "ed", "vic", "eve")]
+
+
+def admin(server, *command, **more):
+    return json.loads(administer(BINARY, server, "--json", *command, **more))
+
+
+def post(person, route, root=None, **asked):
+    """With the token of a sign-in, because an app password is not sufficient for everything."""
+    url, headers = person.server.web + route, person.user.headers
+    return person.session.post(url, params={"root": root}, json=asked, headers=headers, auth=lambda request: request, timeout=60)
+
+
+def found(server, people, name, *flags):
+    """Returns the root of a space that mia manages, ed edits through a team, and vic views."""
+    admin(server, "space", "create", name, *flags)
+    admin(server, "team", "create", name)
+    admin(server, "team", "add", name, "ed")
+    for member in (["mia", "--role", "manager"], [name, "--team"], ["vic", "--role", "viewer"]):
+        admin(server, "space", "add", name, *member)
+    return next(one["root"] for one in post(people[0], "/shared/list").json()["folders"] if one["name"] == name and one["space"])
+
+
+def at(space, path):
+    return f"/Shared with me/{space}/{space}{path}"
+
+
+def test_roles_in_the_drive(server, people):
+    mia, ed, vic, eve = people
+    root = found(server, people, "sales", "--quota", "1MiB")
+
+    def statuses(route, **asked):
+        return [post(person, route, root, **asked).status_code for person in (eve, vic, ed, mia)]
+
+    assert [person.status("PUT", at("sales", "/a.txt"), b"one") for person in (ed, vic)] == [201, 403]
+    assert ed.status("PUT", at("sales", "/big"), bytes((1 << 20) + 1)) == 507
+    assert [vic.ask("GET", at("sales", "/a.txt")).content, eve.status("GET", at("sales", "/a.txt"))] == [b"one", 404]
+    assert statuses("/files/list_trash") == [404, 403, 200, 200]
+    post(ed, "/files/create_folder", root, path="/open").raise_for_status()
+    for route, asked in [
+        ("/links/create", {"path": "/a.txt"}),
+        ("/links/list", {}),
+        ("/members/list", {"path": ""}),
+        ("/files/purge", {"all": True}),
+        ("/members/set", {"path": "/open", "user": "eve"}),
+        ("/members/remove", {"path": "/open", "user": "eve"}),
+    ]:
+        assert statuses(route, **asked) == [404, 403, 403, 200], route
+    for route, asked in [
+        ("/files/rewind", {"to": "2020-01-01T00:00:00Z", "preview": True}),
+        ("/files/delete_revision", {"path": "/a.txt", "rev": "1"}),
+        ("/files/mass_delete/allow", {"device": "laptop"}),
+        ("/transfers/create", {"path": "/a.txt", "user": "eve"}),
+    ]:
+        assert statuses(route, **asked)[:3] == [404, 403, 403], route
+    assert post(mia, "/members/set", root, path="/open", user="eve", role="manager").status_code == 400
+    assert post(mia, "/members/set", path="", user="eve", role="manager").status_code == 400
+
+    comment = post(vic, "/files/comments/add", root, path="/a.txt", text="why?").json()["comment"]
+    assert [post(person, "/files/comments/delete", root, path="/a.txt", comment=comment).status_code for person in (ed, mia)] == [403, 200]
+    quota = vic.session.get(f"{server.web}/account", params={"root": root}).json()["quota"]
+    assert (quota["limit"], quota["live"]) == (1 << 20, 3)
+    wait_until("the index", lambda: post(vic, "/files/search_contents", query="one").json()["hits"])
+    assert post(eve, "/files/search_contents", query="one").json()["hits"] == []
+
+
+def test_roles_in_s3(server, people):
+    root, bucket = found(server, people, "lab"), "lab--drive"
+    mia, ed, vic, eve = (s3_of(BINARY, server, person.user.name) for person in people)
+    key = {"Bucket": bucket, "Key": "a"}
+
+    def is_listed(client):
+        return bucket in [one["Name"] for one in client.list_buckets()["Buckets"]]
+
+    old = key | {"VersionId": mia.put_object(**key, Body=b"old")["VersionId"]}
+    ed.put_object(**key, Body=b"new")
+    assert [one["author"] for one in post(people[0], "/files/list_revisions", root, path="/a").json()["entries"]] == ["ed", "mia"]
+    assert (vic.get_object(**key)["Body"].read(), ed.get_object(**old)["Body"].read()) == (b"new", b"old")
+    assert [is_listed(client) for client in (ed, vic, eve)] == [True, True, False]
+    made = admin(server, "key", "create", "mia", "--bucket", "other")
+    limited = replace(server.endpoint, access_key=made["access_key"], secret_key=made["secret_key"]).boto3()
+    refused = [(eve.get_object, key), (vic.put_object, key), (vic.delete_object, key), (vic.get_object, old), (ed.delete_object, old)]
+    for call, asked in [*refused, (limited.get_object, key), (mia.delete_bucket, {"Bucket": bucket})]:
+        assert code_of(call, **asked) == "AccessDenied", (call, asked)
+    mia.delete_object(**old)
+
+    admin(server, "team", "remove", "lab", "ed")
+    admin(server, "space", "remove", "lab", "vic")
+    for client, person in [(ed, people[1]), (vic, people[2])]:
+        assert (code_of(client.get_object, **key), is_listed(client)) == ("AccessDenied", False)
+        assert (post(person, "/files/list", root).status_code, person.status("GET", at("lab", "/a"))) == (404, 404)
+
+
+def test_a_space_is_no_person(server, people):
+    mia = people[0]
+    found(server, people, "board")
+    for command in [
+        ["user", "set-password", "board", "--password-stdin"],
+        ["user", "create", "Board"],
+        ["user", "delete", "board"],
+        ["key", "create", "board"],
+        ["team", "add", "board", "board"],
+        ["space", "add", "board", "board"],
+        ["space", "create", "mia"],
+        ["space", "delete", "mia", "--with-files"],
+    ]:
+        with pytest.raises(subprocess.CalledProcessError):
+            admin(server, *command, input=PASSWORD)
+    assert "board" not in administer(BINARY, server, "user", "list")
+    assert post(mia, "/members/suggest", query="boa").json() == {"users": [], "teams": ["board"]}
+
+
+def test_folders_are_given_and_files_outlive_people(server, people, tmp_path):
+    mia, ed, vic, eve = people
+    root, leo = found(server, people, "works"), Dav(server, "leo")
+    for person in (ed, vic, eve):
+        person.drive.put("/plans/a.txt", b"plan")
+    assert [post(person, "/transfers/create", path="/plans", user="works").status_code for person in (eve, vic, ed)] == [404, 403, 200]
+    wait_until("the transfer", lambda: post(ed, "/transfers/list").json()["transfers"][0]["state"] == "done")
+    offer = post(mia, "/transfers/create", root, path="/plans", user="eve").json()
+    admin(server, "space", "remove", "works", "mia")
+    assert post(eve, "/transfers/accept", transfer=offer["id"]).status_code == 409
+
+    def drive(*command, text=None):
+        environment = os.environ | {"ONGGI_DRIVE_HOME": str(tmp_path / "home")}
+        return subprocess.run([BINARY, "drive", *command], input=text, env=environment, capture_output=True, text=True, check=True).stdout
+
+    admin(server, "space", "add", "works", "leo", "--role", "manager")
+    drive("login", server.web, "--user", "leo", "--password-stdin", "--ca", str(server.endpoint.ca_file), text=PASSWORD)
+    (tmp_path / "works").mkdir()
+    (tmp_path / "works" / "b.txt").write_text("by leo")
+    drive("--in", "works", "sync", str(tmp_path / "works"), "--once")
+    assert (tmp_path / "works" / "plans" / "a.txt").read_text() == "plan"
+    admin(server, "user", "delete", "leo", "--with-files")
+    assert leo.status("GET", at("works", "/b.txt")) == 401
+
+    admin(server, "space", "add", "works", "vic", "--role", "manager")
+    assert post(vic, "/files/list_revisions", root, path="/b.txt").json()["entries"][0]["device"].startswith("leo")
+    with pytest.raises(subprocess.CalledProcessError):
+        admin(server, "space", "delete", "works")
+    assert vic.ask("GET", at("works", "/b.txt")).content == b"by leo"
+    admin(server, "space", "delete", "works", "--with-files")
+    admin(server, "space", "create", "works")
+    assert (post(vic, "/files/list", root).status_code, admin(server, "space", "list", "works")) == (404, {"members": []})
