@@ -9,8 +9,8 @@ mod link_token;
 mod links;
 mod members;
 mod notices;
-mod team_mail;
 mod spaces;
+mod team_mail;
 mod teams;
 
 use std::net::IpAddr;
