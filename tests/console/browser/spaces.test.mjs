@@ -48,7 +48,7 @@ async function asks(person, method, path, data) {
 
 function webdav(method, name, data) {
   const headers = { Authorization: `Basic ${btoa(`bob:${davPassword}`)}` }
-  return cem.page.request.fetch(`${node.web}/remote.php/dav/files/bob/Shared%20with%20me/sales/sales/${name}`, { method, data, headers })
+  return cem.page.request.fetch(`${node.web}/remote.php/dav/files/bob/Shared%20with%20me/sales/${name}`, { method, data, headers })
 }
 
 test('an admin makes two spaces', async () => {

@@ -1,4 +1,5 @@
 //! Mounts: what others share with the user, at `/Shared with me/OWNER/NAME` (docs/internals/file-tree.md).
+//! A whole team space is at `/Shared with me/NAME`.
 //! Owns: these names, the folders that are made up above the shares, and the ids and permissions that clients are told.
 //! Does not own: what a member may do. The drive service checks that for each request.
 //! Invariant: nothing of the user's own drive is hidden, and the ETag of a made-up folder changes with all below it.
@@ -26,6 +27,8 @@ use crate::router::DriveApi;
 const TOP: &str = "Shared with me";
 /// The folder gets a number if the user has an entry of its name.
 const TOP_NUMBER_MAX: usize = 100;
+/// Marks the folder for single shares out of a space that is mounted whole, too. No user name has brackets.
+const BESIDE_SPACE: &str = "shared";
 /// The bits of a `fileid` above these say where the entry is: 0 in the user's drive, 1 made up, else in a share.
 const ENTRY_BITS: u32 = 40;
 const MADE_UP: u64 = 1;
@@ -68,6 +71,16 @@ pub struct Index {
     pub members: Vec<(Entry, Home)>,
 }
 
+/// What one owner shares with the user.
+struct Owner {
+    id: UserId,
+    /// The whole drive, if the user is a member of this team space.
+    space: Option<Arc<Mount>>,
+    /// The path of the folder that holds `mounts`.
+    folder: String,
+    mounts: Vec<Arc<Mount>>,
+}
+
 /// Where a path leads.
 pub enum Spot {
     Own,
@@ -92,6 +105,10 @@ fn hash(text: &str) -> u64 {
 impl Mount {
     pub fn may_write(&self) -> bool {
         self.shared.member.role != MemberRole::Viewer
+    }
+
+    pub fn is_space(&self) -> bool {
+        self.shared.root.folder == EntryId::ROOT
     }
 
     /// Returns whether a path for members names the shared folder or file itself.
@@ -215,21 +232,38 @@ fn mounted(folder: &str, mut shares: Vec<(SharedWithMe, MountKind)>) -> Result<V
     Ok(mounts)
 }
 
+/// Takes a whole space out of an owner's shares and mounts it under the owner's name. Also returns the name of the
+/// folder for the other shares, which may give a better role than the space does.
+fn take_space(top: &EntryName, name: EntryName, shares: &mut Vec<SharedWithMe>) -> (Option<Arc<Mount>>, EntryName) {
+    let Some(at) = shares.iter().position(|shared| shared.root.folder == EntryId::ROOT) else { return (None, name) };
+    let (path, beside) = (name::path_text(&[top.clone(), name.clone()]), name::labelled(&name, true, BESIDE_SPACE));
+    (Some(Arc::new(Mount { shared: shares.remove(at), path, name, kind: MountKind::Share })), beside)
+}
+
 impl Mounts<'_> {
     pub async fn resolve(self, path: &[EntryName]) -> Result<Spot> {
         let Some(first) = path.first().filter(|first| first.key.starts_with(&TOP.to_ascii_lowercase())) else {
             return Ok(Spot::Own);
         };
         let Some(top) = self.top_name().await?.filter(|top| top.key == first.key) else { return Ok(Spot::Own) };
-        let Some(owner) = path.get(1) else {
+        let Some(second) = path.get(1) else {
             return Ok(self.index().await?.map_or(Spot::Own, |index| Spot::Index(index.into())));
         };
         let owners = self.owners().await?;
-        let Some((owner, name)) = owners.into_iter().find(|(_, name)| name.key == owner.key) else {
+        let is_named =
+            |name: &EntryName| name.key == second.key || name::labelled(name, true, BESIDE_SPACE).key == second.key;
+        let Some((owner, name)) = owners.into_iter().find(|(_, name)| is_named(name)) else {
             return Ok(Spot::Nowhere);
         };
+        let mut shares = self.api.shares().shared_with(self.user, Some(owner)).await?;
+        let (space, name) = take_space(&top, name, &mut shares);
+        if let Some(space) = space.filter(|space| space.name.key == second.key) {
+            return Ok(Spot::Shared(space, path[2..].to_vec()));
+        }
+        if name.key != second.key {
+            return Ok(Spot::Nowhere);
+        }
         let folder = name::path_text(&[top, name]);
-        let shares = self.api.shares().shared_with(self.user, Some(owner)).await?;
         let hidden = self.api.drive().hidden_shares(self.user, &shares).await?;
         let kinds = hidden.into_iter().map(|is_hidden| if is_hidden { MountKind::Hidden } else { MountKind::Share });
         let mounts = mounted(&folder, shares.into_iter().zip(kinds).collect())?;
@@ -291,14 +325,20 @@ impl Mounts<'_> {
     /// Returns the folder that holds all shares, unless there are none.
     pub async fn index(self) -> Result<Option<Index>> {
         let owners = self.by_owner().await?;
-        let Some((top, _)) = owners.first().and_then(|(_, folder, _)| folder.rsplit_once('/')) else { return Ok(None) };
+        let Some((top, _)) = owners.first().and_then(|owner| owner.folder.rsplit_once('/')) else { return Ok(None) };
         let top = top.to_owned();
-        let members = owners.into_iter().map(|(owner, folder, mounts)| Index::of_owner(folder, owner, mounts).entry);
-        Ok(Some(Index::new(top, 0, members.map(|entry| (entry, Home::Index)).collect())))
+        let mut members: Vec<(Entry, Home)> = Vec::new();
+        for Owner { id, space, folder, mounts } in owners {
+            members.extend(space.map(|space| (space.shared.top.clone(), Home::Shared(space))));
+            if !mounts.is_empty() {
+                members.push((Index::of_owner(folder, id, mounts).entry, Home::Index));
+            }
+        }
+        Ok(Some(Index::new(top, 0, members)))
     }
 
     pub async fn all(self) -> Result<Vec<Arc<Mount>>> {
-        Ok(self.by_owner().await?.into_iter().flat_map(|(_, _, mounts)| mounts).collect())
+        Ok(self.by_owner().await?.into_iter().flat_map(|owner| owner.space.into_iter().chain(owner.mounts)).collect())
     }
 
     /// Returns the share that has the entry with this `fileid`, if it is in one, and the entry's id there.
@@ -316,8 +356,8 @@ impl Mounts<'_> {
         }
     }
 
-    /// Returns each owner who shares something, with the path of their folder.
-    async fn by_owner(self) -> Result<Vec<(UserId, String, Vec<Arc<Mount>>)>> {
+    /// Returns each owner who shares something.
+    async fn by_owner(self) -> Result<Vec<Owner>> {
         let mut shares = BTreeMap::<UserId, Vec<SharedWithMe>>::new();
         for shared in self.api.shares().shared_with(self.user, None).await? {
             shares.entry(shared.root.owner).or_default().push(shared);
@@ -326,10 +366,11 @@ impl Mounts<'_> {
         let Some(top) = top else { return Ok(Vec::new()) };
         let mut owners = Vec::new();
         for (owner, name) in self.owners().await? {
-            let Some(shares) = shares.remove(&owner) else { continue };
+            let Some(mut shares) = shares.remove(&owner) else { continue };
+            let (space, name) = take_space(&top, name, &mut shares);
             let folder = name::path_text(&[top.clone(), name]);
             let mounts = mounted(&folder, shares.into_iter().map(|shared| (shared, MountKind::Share)).collect())?;
-            owners.push((owner, folder, mounts));
+            owners.push(Owner { id: owner, space, folder, mounts });
         }
         Ok(owners)
     }

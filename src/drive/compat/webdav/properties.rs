@@ -14,7 +14,7 @@ use onggi_base::percent::segment;
 use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::limits::DAV_PROPERTIES_BYTES;
 use onggi_cluster::metadata::tree::dav::{DavLock, DavProperty, DavRecord};
-use onggi_cluster::metadata::tree::{EntryKind, RevisionRecord, TreePath};
+use onggi_cluster::metadata::tree::{EntryKind, MemberRole, RevisionRecord, TreePath};
 use onggi_services::Error;
 use onggi_services::drive::activity::{STAR, has_star};
 use onggi_services::drive::entries::Entry;
@@ -76,6 +76,8 @@ pub struct Answer {
     has_values: bool,
     /// What is left of the quota, as the client is told.
     available_bytes: Option<String>,
+    /// Whether the request is inside a team space, whose quota it is then.
+    is_in_space: bool,
     /// Of all that others share. Sync clients show the size of the root as what they are about to download.
     shared_bytes: u64,
     locks: Vec<DavLock>,
@@ -372,9 +374,12 @@ impl Answer {
     pub(super) async fn new(asked: &Asked<'_>, base: &str, wanted: (Option<Vec<Name>>, bool)) -> Result<Self> {
         let ((names, has_values), user) = (wanted, asked.mounts.user);
         let is_named = |wanted: &str| names.iter().flatten().any(|(_, name)| name == wanted);
-        let available_bytes = match user.principal.quota_bytes {
+        let is_in_space = asked.mount.as_ref().is_some_and(|mount| mount.is_space());
+        let charged = if is_in_space { &asked.actor } else { user };
+        let available_bytes = match charged.principal.quota_bytes {
             Some(quota) if is_named("quota-available-bytes") => {
-                Some(quota.saturating_sub(asked.drive.usage(user).await?.total).to_string())
+                let owner = asked.drive.as_owner(charged.clone(), MemberRole::Viewer).await?;
+                Some(quota.saturating_sub(asked.drive.usage(&owner).await?.total).to_string())
             }
             _ => is_of_nextcloud(asked).then(|| UNLIMITED.to_string()),
         };
@@ -396,6 +401,7 @@ impl Answer {
             names,
             has_values,
             available_bytes,
+            is_in_space,
             shared_bytes: 0,
             locks,
             has_own_locks: asked.mount.is_none(),
@@ -465,8 +471,8 @@ impl Answer {
             (DAV, "getetag", _) => etag(entry),
             (DAV, "getlastmodified", _) => http_date(modified_ms(entry)),
             (DAV, "creationdate", _) => text_form::time_in_seconds(entry.record.created_ms),
-            // The quota of an owner is not told to members.
-            (DAV, "quota-available-bytes", None) if is_own => self.available_bytes.clone()?,
+            // The quota of a person is not told to members.
+            (DAV, "quota-available-bytes", None) if is_own || self.is_in_space => self.available_bytes.clone()?,
             (OWNCLOUD, "id", _) => home.id(self.user, entry),
             (OWNCLOUD, "fileid", _) => home.file_id(entry).to_string(),
             (OWNCLOUD, "permissions", _) => home.permissions(entry),
