@@ -376,6 +376,8 @@ pub struct Revision {
     pub private: bool,
     pub content_hash: Option<String>,
     pub author: String,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub author_deleted: bool,
     pub device: String,
     pub reason: String,
     pub label: String,

@@ -178,7 +178,7 @@ pub async fn list_revisions(client: &DriveClient, path: &str, limit: u32, json: 
             revision.rev.clone(),
             output::bytes(revision.size),
             revision.modified.clone(),
-            revision.author.clone(),
+            if revision.author_deleted { "(deleted user)".to_owned() } else { revision.author.clone() },
             revision.device.clone(),
             revision.reason.clone(),
             mark.to_owned(),

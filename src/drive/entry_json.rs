@@ -95,6 +95,9 @@ pub struct RevisionJson {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub private: Option<bool>,
     pub author: String,
+    /// `true` if the author's account was deleted. Only owners and members of a space are told.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub author_deleted: Option<bool>,
     pub device: String,
     /// `upload`, `copy` or `restore`.
     pub reason: &'static str,
@@ -181,6 +184,7 @@ impl RevisionJson {
             executable: Attributes::of(revision).executable,
             private: Attributes::of(revision).private,
             author: author(actor, &revision.author),
+            author_deleted: None,
             device: revision.author.device.clone(),
             reason: match revision.reason {
                 RevisionReason::Upload => "upload",

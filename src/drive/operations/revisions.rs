@@ -55,8 +55,9 @@ pub async fn list_revisions(
     if actor.has_whole_tree() && authors.iter().any(|author| *author != actor.principal.user) {
         let names = api.shares().names(authors).await?;
         for (entry, revision) in entries.iter_mut().zip(&found.revisions) {
-            if let Some(name) = names.get(&revision.author.user) {
-                entry.author.clone_from(name);
+            match names.get(&revision.author.user) {
+                Some(name) => entry.author.clone_from(name),
+                None => entry.author_deleted = Some(true),
             }
         }
     }

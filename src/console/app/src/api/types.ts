@@ -55,6 +55,7 @@ export interface Revision {
   size: number
   modified: string
   author: string
+  author_deleted?: true
   device: string
   reason: string
   label: string | null

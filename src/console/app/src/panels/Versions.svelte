@@ -56,7 +56,7 @@
           {dateTime(revision.modified)}
           {#if revision.is_head}<span class="head">{t('version_head')}</span>{/if}
         </p>
-        <p class="by">{t('version_by', { author: revision.author, device: revision.device, size: bytes(revision.size) })}</p>
+        <p class="by">{t('version_by', { author: revision.author_deleted ? t('author_deleted') : revision.author, device: revision.device, size: bytes(revision.size) })}</p>
         {#if shared.isManaged(entry.path)}
           <input
             type="text"

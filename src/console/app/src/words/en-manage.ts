@@ -391,7 +391,6 @@ export const manage = {
   comment_add: 'Post',
   comment_too_long: 'A comment has at most {count} characters.',
   comment_untold: 'Not notified: {names}. Check the names, and who may see this file.',
-  comment_nobody: 'Deleted user',
   comment_edited: 'edited',
   comment_edit: 'Edit your comment',
   comment_delete: 'Delete the comment of {name}',

@@ -217,6 +217,7 @@ export const en = {
   versions_of: 'Versions of “{name}”',
   version_head: 'current',
   version_by: '{author} · {device} · {size}',
+  author_deleted: 'Deleted user',
   version_restore: 'Restore',
   version_restored: 'Restored as the current version.',
   version_keep: 'Keep forever',

@@ -385,7 +385,6 @@ export const manage = {
   comment_add: '등록',
   comment_too_long: '댓글은 {count}자까지 쓸 수 있습니다.',
   comment_untold: '알림을 보내지 못한 사람: {names}. 이름과 이 파일의 공유 대상을 확인하세요.',
-  comment_nobody: '삭제된 사용자',
   comment_edited: '수정됨',
   comment_edit: '내 댓글 수정',
   comment_delete: '{name} 님의 댓글 삭제',

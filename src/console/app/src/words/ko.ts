@@ -211,6 +211,7 @@ export const ko: Table = {
   versions_of: '“{name}”의 버전',
   version_head: '현재',
   version_by: '{author} · {device} · {size}',
+  author_deleted: '삭제된 사용자',
   version_restore: '복원',
   version_restored: '현재 버전으로 복원했습니다.',
   version_keep: '영구 보관',
