@@ -14,6 +14,7 @@ mod team_mail;
 mod teams;
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use onggi_cluster::metadata::account::PasswordHash;
@@ -24,6 +25,7 @@ use crate::drive::shares::link_access::OpenedLink;
 use crate::drive::shares::team_mail::MailTasks;
 use crate::mail::MailService;
 use crate::metadata_access::MetadataAccess;
+use crate::short_cache::ShortCache;
 use crate::{Secret, fresh};
 
 pub use link_access::LinkAccess;
@@ -41,6 +43,8 @@ pub struct ShareService {
     key: ShareKey,
     mail: MailService,
     mail_tasks: MailTasks,
+    /// Whether the store has a team space.
+    has_spaces: Arc<ShortCache<(), bool>>,
 }
 
 impl ShareService {
@@ -51,7 +55,7 @@ impl ShareService {
         key: ShareKey,
         mail: MailService,
     ) -> Self {
-        Self { drive, accounts, metadata, key, mail, mail_tasks: MailTasks::default() }
+        Self { drive, accounts, metadata, key, mail, mail_tasks: MailTasks::default(), has_spaces: Arc::default() }
     }
 }
 

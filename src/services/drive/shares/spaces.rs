@@ -3,13 +3,17 @@
 //! Does not own: their quota and their deletion, which are those of any user (`identity`).
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+use std::time::Instant;
 
 use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::account::{UserRecord, query, space, team};
 use onggi_cluster::metadata::bucket::{self, BucketRecord};
+use onggi_cluster::metadata::key::SystemSpace;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::tree::MemberRole;
+use onggi_cluster::metadata::view::KeyRange;
 use onggi_storage_engine::format::Level;
 
 use super::{Result, ShareError, ShareService};
@@ -33,6 +37,7 @@ impl ShareService {
             return Err(Error::Refused(Refusal::UserExists).into());
         }
         self.metadata.commit_system(SystemChange::CreateSpace { name: name.to_owned(), quota_bytes }).await?;
+        self.has_spaces.clear();
         Ok(())
     }
 
@@ -51,6 +56,9 @@ impl ShareService {
 
     /// Returns the buckets of the spaces that the user is a member of.
     pub async fn buckets_of_spaces(&self, who: &Principal) -> crate::Result<Vec<BucketRecord>> {
+        if !self.has_spaces().await? {
+            return Ok(Vec::new());
+        }
         let notes = self.notes(who.user).await?;
         let mut buckets = Vec::new();
         for (id, folder) in notes.into_keys() {
@@ -75,6 +83,27 @@ impl ShareService {
             buckets.extend(read.await?);
         }
         Ok(buckets)
+    }
+
+    /// Cached, so that listings of buckets cost no more in a store without spaces. Other nodes therefore list the bucket
+    /// of the very first space up to half a second late.
+    async fn has_spaces(&self) -> crate::Result<bool> {
+        let now = Instant::now();
+        if let Some(known) = self.has_spaces.get(&(), now) {
+            return Ok(known);
+        }
+        let read = self.metadata.read_system(|view| {
+            let (from, to) = (SystemSpace.team_space(UserId(0)), SystemSpace.team_space(UserId(u64::MAX)));
+            let (marks, mut is_found) = (KeyRange { from, to }, false);
+            view.scan(marks.bounds(), &mut |_, _| {
+                is_found = true;
+                ControlFlow::Break(())
+            })?;
+            Ok(is_found)
+        });
+        let has_spaces: bool = read.await?;
+        self.has_spaces.put(now, (), has_spaces);
+        Ok(has_spaces)
     }
 
     /// Only a space shares its whole drive, and only that has managers.
