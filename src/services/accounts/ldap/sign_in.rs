@@ -7,7 +7,7 @@ use std::time::Instant;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::iam::GROUP;
 use onggi_cluster::metadata::account::person::{PersonChange, PersonRecord};
-use onggi_cluster::metadata::account::{SetPassword, UserRecord, query};
+use onggi_cluster::metadata::account::{SetPassword, UserRecord, query, space};
 use onggi_cluster::metadata::names::check_user_name;
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::system_change::SystemChange;
@@ -189,9 +189,10 @@ impl AccountService {
         // Older releases would take the person for one of single sign-on.
         self.metadata.require_level(Level(3)).await?;
         let name = name.to_owned();
-        let read = self
-            .metadata
-            .read_system(move |view| Ok((user_name::is_respelling(view, &name)?, query::user_by_name(view, &name)?)));
+        let read = self.metadata.read_system(move |view| match query::user_by_name(view, &name)? {
+            Some(user) => Ok((space::is_space(view, user.id)?, Some(user))),
+            None => Ok((user_name::is_respelling(view, &name)?, None)),
+        });
         let user = match read.await? {
             (true, _) => return Err(AccountError::Denied(NAME_TAKEN)),
             (false, None) => return Ok(()),
