@@ -2,8 +2,10 @@
 
 import json
 import os
+import re
 import subprocess
 from dataclasses import replace
+from urllib.parse import unquote
 
 import pytest
 
@@ -48,7 +50,7 @@ def found(server, people, name, *flags):
 
 
 def at(space, path):
-    return f"/Shared with me/{space}/{space}{path}"
+    return f"/Shared with me/{space}{path}"
 
 
 def test_roles_in_the_drive(server, people):
@@ -90,6 +92,27 @@ def test_roles_in_the_drive(server, people):
     assert post(eve, "/files/search_contents", query="one").json()["hits"] == []
 
 
+def test_webdav_shows_a_space_once_and_with_its_quota(server, people):
+    mia, ed, vic, eve = people
+    root = found(server, people, "shop", "--quota", "1MiB")
+    assert [ed.status("MKCOL", at("shop", "/open")), ed.status("PUT", at("shop", "/open/a"), b"jar")] == [201, 201]
+    for name in ("vic", "eve"):
+        post(mia, "/members/set", root, path="/open", user=name, role="editor").raise_for_status()
+
+    def listed(person, depth):
+        text = person.ask("PROPFIND", "/Shared with me", Depth=depth).text
+        return sorted(unquote(path) for path in re.findall(r"/Shared%20with%20me/(shop[^<]*)</d:href>", text))
+
+    whole = ["shop/", "shop/open/", "shop/open/a"]
+    assert (listed(ed, "1"), listed(ed, "infinity"), listed(eve, "infinity")) == (["shop/"], whole, whole)
+    assert listed(vic, "1") == ["shop (shared)/", "shop/"]
+    asked = '<propfind xmlns="DAV:"><prop><quota-available-bytes/></prop></propfind>'
+    left = f"<d:quota-available-bytes>{(1 << 20) - 3}<"
+    assert [left in person.ask("PROPFIND", at("shop", "/open"), asked, Depth="0").text for person in (vic, eve)] == [True, False]
+    assert [vic.status("PUT", at(name, "/open/b"), b"two") for name in ("shop", "shop (shared)")] == [403, 201]
+    assert [person.status("GET", at("shop (shared)", "/open/b")) for person in (ed, eve)] == [404, 404]
+
+
 def test_roles_in_s3(server, people):
     root, bucket = found(server, people, "lab"), "lab--drive"
     mia, ed, vic, eve = (s3_of(BINARY, server, person.user.name) for person in people)
@@ -106,7 +129,14 @@ def test_roles_in_s3(server, people):
     made = admin(server, "key", "create", "mia", "--bucket", "other")
     limited = replace(server.endpoint, access_key=made["access_key"], secret_key=made["secret_key"]).boto3()
     refused = [(eve.get_object, key), (vic.put_object, key), (vic.delete_object, key), (vic.get_object, old), (ed.delete_object, old)]
-    for call, asked in [*refused, (limited.get_object, key), (mia.delete_bucket, {"Bucket": bucket})]:
+    whole, copy = {"Bucket": bucket}, {"Key": "a", "CopySource": key}
+    refused += [(mia.delete_bucket, whole), (mia.delete_bucket_policy, whole), (mia.put_object_acl, key | {"ACL": "public-read"})]
+    refused += [(vic.list_object_versions, whole), (vic.copy_object, key | {"CopySource": key})]
+    vic.create_bucket(Bucket="vics")
+    eve.create_bucket(Bucket="eves")
+    vic.copy_object(Bucket="vics", **copy)
+    refused += [(eve.copy_object, copy | {"Bucket": "eves"}), (vic.copy_object, copy | {"Bucket": "vics", "CopySource": old})]
+    for call, asked in [*refused, (limited.get_object, key)]:
         assert code_of(call, **asked) == "AccessDenied", (call, asked)
     mia.delete_object(**old)
 
@@ -161,7 +191,9 @@ def test_folders_are_given_and_files_outlive_people(server, people, tmp_path):
     assert leo.status("GET", at("works", "/b.txt")) == 401
 
     admin(server, "space", "add", "works", "vic", "--role", "manager")
-    assert post(vic, "/files/list_revisions", root, path="/b.txt").json()["entries"][0]["device"].startswith("leo")
+    revision = post(vic, "/files/list_revisions", root, path="/b.txt").json()["entries"][0]
+    assert revision["device"].startswith("leo")
+    assert revision["author_deleted"] is True
     with pytest.raises(subprocess.CalledProcessError):
         admin(server, "space", "delete", "works")
     assert vic.ask("GET", at("works", "/b.txt")).content == b"by leo"
