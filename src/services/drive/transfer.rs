@@ -14,7 +14,7 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::transfer::{self, TransferChange, TransferEnd, TransferRecord, TransferState};
 use onggi_cluster::metadata::tree::command::At;
-use onggi_cluster::metadata::tree::{CopyRecord, MemberRole, Totals};
+use onggi_cluster::metadata::tree::{self, CopyRecord, MemberRole, Totals};
 use onggi_cluster::metadata::view::record;
 use onggi_storage_engine::format::Level;
 
@@ -106,6 +106,8 @@ impl TransferService {
             self.drive.check_space(&actor_of(to.clone()), Some(bytes)).await?;
         }
         let now_ms = self.drive.metadata.now_ms();
+        let drive = self.drive.read_existing(source, |view, tree| tree::query::tree(view, tree.0.owner, tree.0.bucket));
+        let drive = drive.await?.flatten().ok_or(Error::Refused(Refusal::NoSuchEntry))?;
         let job = TransferRecord {
             id: fresh::random(),
             step: 0,
@@ -119,7 +121,8 @@ impl TransferService {
             state: if is_offer { TransferState::Offered } else { TransferState::Copying },
             run: 0,
             copy: None,
-            created_ms: now_ms,
+            // A drive that is younger than the transfer counts as another one, and clocks differ.
+            created_ms: now_ms.max(drive.created_ms),
             changed_ms: now_ms,
         };
         self.commit(TransferChange::Create(job.clone())).await?;

@@ -8,7 +8,6 @@ use std::time::Duration;
 use onggi_cluster::id::{EntryId, LinkId, UserId};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::transfer::{self, TransferChange, TransferEnd, TransferRecord, TransferState};
-use onggi_cluster::metadata::tree;
 use onggi_cluster::metadata::tree::transfer::{TransferRun, TransferStep};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -32,6 +31,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// The source is sealed after a pass that took less than this, or after `PASSES_MAX`.
 const QUICK_PASS: Duration = Duration::from_secs(1);
 const PASSES_MAX: u32 = 10;
+/// How long errors are retried under the seal, which also keeps links and members from being revoked.
+const SEALED_RETRY_TIME: Duration = Duration::from_secs(15);
 /// How long an offer stays open, and how long a transfer that has ended is listed.
 const KEPT_MS: u64 = 14 * 24 * 60 * 60 * 1000;
 
@@ -163,16 +164,26 @@ impl TransferService {
     }
 
     async fn advance(&self, job: &mut TransferRecord, from: Option<Side>, to: Option<Side>) -> Result<()> {
+        // A drive that was deleted and created again repeats its entry ids, so it counts as deleted.
+        let from = from.filter(|from| from.created_ms <= job.created_ms);
+        let to = to.filter(|to| job.copy.is_none() || to.created_ms <= job.created_ms);
         let earlier = match (&to, job.copy) {
             (Some(to), Some(copy)) => claim(to, copy).await?,
             _ => Earlier::Nothing,
         };
         if earlier == Earlier::Arrived {
+            if let (None, Some(to)) = (&from, &to) {
+                to.inherit_links(job.from).await?;
+            }
             return self.leave(job, from.as_ref()).await;
         }
         if let TransferState::Stopping(end) = job.state {
             if let Some(from) = &from {
                 from.step(TransferStep::Stay).await?;
+                // The links may have been forwarded before the target was deleted.
+                if to.is_none() && job.copy.is_some() {
+                    from.inherit_links(job.to).await?;
+                }
             }
             if let (Some(to), Some(copy)) = (&to, job.copy) {
                 to.drop_copy(copy).await?;
@@ -183,6 +194,12 @@ impl TransferService {
             return Err(Error::Refused(Refusal::NoSuchUser));
         };
         let copy = match earlier {
+            // Its members and comments may be out of date once the seal is gone, and no step takes them off.
+            Earlier::Hidden(copy) if job.state == TransferState::Switching => {
+                from.step(TransferStep::Stay).await?;
+                to.drop_copy(copy).await?;
+                self.begin(job, &from, &to).await?
+            }
             Earlier::Hidden(copy) => copy,
             Earlier::Nothing | Earlier::Arrived => self.begin(job, &from, &to).await?,
         };
@@ -199,7 +216,9 @@ impl TransferService {
         let path = vec![job.name.clone()];
         let rename = to.actor.auto_rename(&path, Renaming::Numbered, true);
         let copy = to.begin(TransferStep::BeginArrival { to: path, rename }).await?;
-        *job = self.replace(TransferRecord { state: TransferState::Copying, copy: Some(copy), ..job.clone() }).await?;
+        // The target's drive may be younger than the offer.
+        let (state, created_ms) = (TransferState::Copying, job.created_ms.max(to.created_ms));
+        *job = self.replace(TransferRecord { state, copy: Some(copy), created_ms, ..job.clone() }).await?;
         Ok(copy)
     }
 
@@ -220,17 +239,53 @@ impl TransferService {
                 break;
             }
         }
+        self.check_arrivals(&mirror.from).await?;
         self.set_state(job, TransferState::Switching).await?;
         mirror.from.step(TransferStep::Seal).await?;
-        let (_, totals) = mirror.from.contents(job.folder).await?;
+        let sealed = Instant::now();
+        let arrival = loop {
+            match Box::pin(self.complete(mirror, since, bytes_max)).await {
+                Ok(Some(arrival)) => break arrival,
+                Ok(None) => return Ok(false),
+                Err(error) if end_of(&error).is_none() && sealed.elapsed() < SEALED_RETRY_TIME => {
+                    tracing::debug!(%error, transfer = job.id, "cannot complete the copy of a sealed folder yet");
+                }
+                // No attempt has linked the copy, so this is safe even while the target does not answer.
+                Err(error) => return mirror.from.step(TransferStep::Stay).await.and(Err(error)),
+            }
+            sleep(LOOK_INTERVAL).await;
+        };
+        mirror.to.step(arrival).await?;
+        Ok(true)
+    }
+
+    /// Copies the rest of the sealed folder. Returns the step that links the copy, or `None` if the folder is too large.
+    async fn complete(&self, mirror: &Mirror, since: Option<u64>, bytes_max: u64) -> Result<Option<TransferStep>> {
+        let (_, totals) = mirror.from.contents(mirror.folder).await?;
         if bytes_with_history(totals) > bytes_max {
-            return Ok(false);
+            return Ok(None);
         }
+        self.check_arrivals(&mirror.from).await?;
         mirror.pass(since).await?;
         mirror.attach().await?;
         let links = mirror.links().await?;
-        mirror.to.step(TransferStep::Arrive { copy: mirror.copy, totals, links }).await?;
-        Ok(true)
+        Ok(Some(TransferStep::Arrive { copy: mirror.copy, totals, links }))
+    }
+
+    /// Fails while a transfer into this drive has linked its copy and not ended, because it has yet to forward links
+    /// that may be in the folder. Such a transfer waits for no other.
+    async fn check_arrivals(&self, source: &Side) -> Result<()> {
+        let jobs = self.drive.metadata.read_system(transfer::transfers).await?;
+        for job in jobs {
+            if job.to == source.user()
+                && job.state.is_running()
+                && let Some(copy) = job.copy
+                && source.has_linked(copy).await?
+            {
+                return Err(Error::Busy("a transfer into the drive has to end first"));
+            }
+        }
+        Ok(())
     }
 
     /// Follows the arrival. A link opens the source until the source deletes it, so it is forwarded first.
@@ -251,11 +306,12 @@ impl TransferService {
 async fn claim(to: &Side, copy: EntryId) -> Result<Earlier> {
     match to.step(TransferStep::Claim { copy }).await {
         Ok(_) => Ok(Earlier::Hidden(copy)),
-        // A copy gets a place only by being linked.
         Err(Error::Refused(Refusal::NoSuchCopy)) => {
-            let found = to.read(move |view, tree| tree::query::wherever(view, tree, copy)).await?;
-            Ok(if found.is_some() { Earlier::Arrived } else { Earlier::Nothing })
+            Ok(if to.has_linked(copy).await? { Earlier::Arrived } else { Earlier::Nothing })
         }
         Err(error) => Err(error),
     }
 }
+
+#[cfg(test)]
+mod job_test;

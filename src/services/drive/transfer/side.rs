@@ -6,6 +6,8 @@ use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::key::TreeSpace;
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
+use onggi_cluster::metadata::system_change::SystemChange;
+use onggi_cluster::metadata::transfer::{self, TransferChange};
 use onggi_cluster::metadata::tree::command::{At, TreeChange};
 use onggi_cluster::metadata::tree::transfer::{TransferRun, TransferStep, names_below};
 use onggi_cluster::metadata::tree::{self, LinkRecord, Totals};
@@ -27,6 +29,8 @@ pub(super) struct Side {
     pub actor: Actor,
     pub is_enabled: bool,
     pub tree: TreeSpace,
+    /// When the drive was created.
+    pub created_ms: u64,
     run: TransferRun,
 }
 
@@ -35,8 +39,11 @@ impl Side {
     pub async fn open(drive: &DriveService, user: Option<UserRecord>, run: TransferRun) -> Result<Option<Self>> {
         let Some(user) = user else { return Ok(None) };
         let (is_enabled, actor) = (user.enabled, actor_of(user));
-        let tree = drive.read_existing(&actor, |_, tree| Ok(tree)).await?;
-        Ok(tree.map(|tree| Self { drive: drive.clone(), actor, is_enabled, tree, run }))
+        let found = drive.read_existing(&actor, |view, tree| {
+            Ok(tree::query::tree(view, tree.0.owner, tree.0.bucket)?.map(|record| (tree, record.created_ms)))
+        });
+        let found = found.await?.flatten();
+        Ok(found.map(|(tree, created_ms)| Self { drive: drive.clone(), actor, is_enabled, tree, created_ms, run }))
     }
 
     pub fn user(&self) -> UserId {
@@ -97,8 +104,37 @@ impl Side {
     /// Returns whether this transfer has sealed a folder here.
     pub async fn is_sealed(&self) -> Result<bool> {
         let record = self.read(|view, tree| tree::query::tree(view, tree.0.owner, tree.0.bucket)).await?;
-        let departure = record.and_then(|record| record.departure);
+        let departure = record.ok_or(Error::Refused(Refusal::NoSuchBucket))?.departure;
         Ok(departure.is_some_and(|departure| departure.is_sealed && departure.run.transfer == self.run.transfer))
+    }
+
+    /// Returns whether a copy was linked here. A copy gets a place in no other way.
+    pub async fn has_linked(&self, copy: EntryId) -> Result<bool> {
+        Ok(self.read(move |view, tree| tree::query::wherever(view, tree, copy)).await?.is_some())
+    }
+
+    /// Forwards to this drive those of its links that are still looked for in the deleted drive of `gone`.
+    pub async fn inherit_links(&self, gone: UserId) -> Result<()> {
+        let (metadata, mut after) = (&self.drive.metadata, None);
+        loop {
+            let page = self.read(move |view, tree| tree::query::links(view, tree, after, PAGE as usize)).await?;
+            let Some(last) = page.last() else { return Ok(()) };
+            after = Some(last.link);
+            let links = metadata.read_system(move |view| {
+                let mut links = Vec::new();
+                for link in &page {
+                    if transfer::link_holder(view, link.link)?.unwrap_or(link.created_by.user) == gone {
+                        links.push(link.link);
+                    }
+                }
+                Ok(links)
+            });
+            let links = links.await?;
+            if !links.is_empty() {
+                let forward = TransferChange::ForwardLinks { from: gone, to: self.user(), links };
+                metadata.commit_system(SystemChange::Transfer(forward)).await?;
+            }
+        }
     }
 
     /// Returns the links to a folder and to what is in it, each with the names that lead to its entry.
