@@ -28,12 +28,25 @@ const OPEN_TIME_MAX: Duration = Duration::from_secs(20);
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(120);
 const QUIT_TIME_MAX: Duration = Duration::from_secs(1);
 
+/// What servers say about this client or its sender, if they have no enhanced status code or a misleading one.
+const ABOUT_US: [&str; 9] = [
+    "relaying",
+    "relay not permitted",
+    "relay access",
+    "to relay",
+    "rcpthosts",
+    "authenticat",
+    "sender address rejected",
+    "sender verify",
+    "helo command rejected",
+];
+
 /// Each has a line for the operator.
 #[derive(Debug)]
 pub enum Failure {
     /// The server takes no mail at all: it is down, or refuses TLS, the password or the sender.
     Server(String),
-    /// This mail may be taken later.
+    /// This mail may be taken later, or once an operator has mended the settings.
     Deferred(String),
     Refused(String),
 }
@@ -75,17 +88,16 @@ impl Smtp {
         let mut connection = opened.map_err(|why| Failure::Server(about(&self.server, &why)))?;
         let sent = timeout(TRANSFER_TIME_MAX, transfer(&mut connection, to, &message)).await;
         let _closed = timeout(QUIT_TIME_MAX, connection.abort()).await;
-        let error = match sent {
+        let (stage, error) = match sent {
             Ok(Ok(())) => return Ok(()),
-            Ok(Err(error)) => error,
+            Ok(Err(failed)) => failed,
             Err(_) => return Err(Failure::Deferred(about(&to.text(), &silent(TRANSFER_TIME_MAX)))),
         };
-        Err(match error.status().map(u16::from) {
-            // The server wants TLS or a password first. A 421 may be about this mail, which must not hold up the others.
-            Some(530) => Failure::Server(about(&self.server, &error.to_string())),
-            Some(500..) => Failure::Refused(about(&to.text(), &error.to_string())),
-            _ => Failure::Deferred(about(&to.text(), &error.to_string())),
-        })
+        // Any answer from here on may be about this mail alone, which must not hold up the others.
+        let text = error.to_string();
+        let is_refused = error.status().is_some_and(|code| is_final(stage, u16::from(code), &text));
+        let why = about(&to.text(), &text);
+        Err(if is_refused { Failure::Refused(why) } else { Failure::Deferred(why) })
     }
 
     fn message(&self, to: &MailAddress, letter: Letter, id: &str) -> Result<Vec<u8>, String> {
@@ -119,10 +131,29 @@ impl Smtp {
     }
 }
 
-async fn transfer(connection: &mut AsyncSmtpConnection, to: &MailAddress, message: &[u8]) -> Result<(), Error> {
-    connection.command(Rcpt::new(to.0.clone(), Vec::new())).await?;
-    connection.command(Data).await?;
-    connection.message(message).await.map(drop)
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Envelope,
+    Content,
+}
+
+async fn transfer(
+    connection: &mut AsyncSmtpConnection,
+    to: &MailAddress,
+    message: &[u8],
+) -> Result<(), (Stage, Error)> {
+    connection.command(Rcpt::new(to.0.clone(), Vec::new())).await.map_err(|error| (Stage::Envelope, error))?;
+    connection.command(Data).await.map_err(|error| (Stage::Envelope, error))?;
+    connection.message(message).await.map(drop).map_err(|error| (Stage::Content, error))
+}
+
+/// Returns whether no change of the settings would get the mail through. Many servers refuse the client or the sender
+/// only in their answer to the recipient: with 530, or for policy (5.7) or a bad sender (5.1.7, 5.1.8) in RFC 3463.
+fn is_final(stage: Stage, code: u16, text: &str) -> bool {
+    let text = text.to_ascii_lowercase();
+    let is_our_status = |word: &str| word.starts_with("5.7.") || ["5.1.7", "5.1.8"].contains(&word);
+    let is_about_us = text.split_whitespace().any(is_our_status) || ABOUT_US.iter().any(|words| text.contains(*words));
+    code >= 500 && code != 530 && (stage == Stage::Content || !is_about_us)
 }
 
 fn tls_parameters(host: &str, config: &MailConfig) -> Result<TlsParameters, String> {
@@ -163,4 +194,28 @@ fn silent(time: Duration) -> String {
 fn about(whom: &str, why: &str) -> String {
     let words: Vec<&str> = why.split_whitespace().filter(|word| !word.contains(LINK_PAGE)).collect();
     format!("{whom}: {}", quoted(&words.join(" ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Stage, is_final};
+
+    #[test]
+    fn mail_waits_if_the_settings_may_be_at_fault() {
+        let answers = [
+            (554, "5.7.1 <a@example.com>: Relay access denied", false),
+            (550, "5.7.54 SMTP; not an accepted domain", false),
+            (550, "relay not permitted", false),
+            (530, "Must issue a STARTTLS command first", false),
+            (550, "SMTP authentication is required", false),
+            (550, "5.1.0 <onggi@example.com>: Sender address rejected: User unknown", false),
+            (452, "4.2.2 the mailbox is full", false),
+            (550, "5.1.1 <a@relay.example>: Recipient address rejected: User unknown in relay recipient table", true),
+            (550, "no such mailbox", true),
+        ];
+        for (code, text, expected) in answers {
+            assert_eq!(is_final(Stage::Envelope, code, text), expected, "{text}");
+        }
+        assert!(is_final(Stage::Content, 554, "5.7.1 this is spam"));
+    }
 }

@@ -28,7 +28,7 @@ ORIGIN, SECRET, NEW = "https://drive.example", "the password of the relay", "ano
 
 
 class Relay:
-    """Refuses mail for gone@, and defers that for full@."""
+    """Refuses mail for gone@, defers that for full@, and does not relay that for far@."""
 
     def __init__(self, folder: Path, stack: ExitStack, security="starttls"):
         self.port, self.security, self.mails, self.controller = free_ports(1)[0], security, [], None
@@ -68,7 +68,8 @@ class Relay:
 
     async def handle_RCPT(self, server, session, envelope, address, options):
         envelope.rcpt_tos.append(address)
-        return {"gone": "550 no such mailbox", "full": "452 the mailbox is full"}.get(address.split("@")[0], "250 OK")
+        answers = {"gone": "550 no such mailbox", "full": "452 the mailbox is full", "far": "554 5.7.1 Relay access denied"}
+        return answers.get(address.split("@")[0], "250 OK")
 
     async def handle_DATA(self, server, session, envelope):
         self.mails.append((envelope.rcpt_tos, envelope.content, email.message_from_bytes(envelope.content, policy=email.policy.default)))
@@ -276,6 +277,15 @@ def test_a_refusal_is_shown_and_blocks_nothing(office):
     assert "the mailbox is full" in status["problem"]
     office.admin("user", "delete", "full@example.com")
     assert office.admin("mail", "status")["waiting"] == 0
+
+
+def test_mail_that_is_not_relayed_waits_and_blocks_nothing(office):
+    for name in ("far", "near"):
+        office.admin("mail", "invite", f"{name}@example.com")
+    office.relay.mail("near", 1)
+    wait_until("the status says why", lambda: "Relay access denied" in (office.admin("mail", "status")["problem"] or ""))
+    office.settles(waiting=1)
+    office.admin("user", "delete", "far@example.com")
 
 
 def test_without_a_server_the_admin_passes_the_link_on(drive_server):
