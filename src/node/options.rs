@@ -29,6 +29,7 @@ use onggi_services::accounts::ldap::LdapOptions;
 use onggi_services::accounts::single_sign_on::SingleSignOnOptions;
 use onggi_services::buckets::live_events::LiveEvents;
 use onggi_services::drive::contents::{ContentSearch, SearchOptions};
+use onggi_services::drive::slots::Slots;
 use onggi_services::drive::thumbnails::Thumbnails;
 use onggi_services::drive::thumbnails::on_disk::{DiskBudget, OnDisk};
 use onggi_services::mail::MailOptions;
@@ -36,25 +37,23 @@ use onggi_services::presign::Presigner;
 use onggi_storage_engine::EngineOptions;
 use onggi_storage_engine::rocks::BlockCache;
 
-/// With two, one slow file holds up no other drive.
+/// With two, one slow file does not hold up all other drives.
 const SEARCH_JOBS: NonZeroUsize = NonZeroUsize::MIN.saturating_add(1);
 const SEARCH_CACHE_BYTES_MAX: u64 = 128 << 20;
 
 /// The disks of a process share the result, so that its limits hold for the machine.
 pub fn drive(config: &Config, plan: &MemoryPlan) -> DriveOptions {
     let drive = &config.drive;
-    let thumbnails = drive.thumbnail_jobs.map(|jobs| {
-        let (jobs, job_bytes) = plan.thumbnail_jobs(jobs);
-        Thumbnails::new(jobs, plan.thumbnail_cache_bytes).within(job_bytes)
-    });
+    let (count, job_bytes) = plan.thumbnail_jobs(drive.thumbnail_jobs.unwrap_or(SEARCH_JOBS));
+    let slots = Slots::new(count, job_bytes);
+    let thumbnails = drive.thumbnail_jobs.map(|_| Thumbnails::new(slots.clone(), plan.thumbnail_cache_bytes));
     // Thumbnails and search indexes must not take the last space from uploads.
     let free_bytes_min = config.storage.reserve_bytes.0.saturating_mul(2);
     let budget = DiskBudget { bytes_max: drive.thumbnail_disk_bytes.0, free_bytes_min };
     let on_disk = OnDisk::new(config.node.data_dir.join("thumbnails"), budget);
     let thumbnails = thumbnails.map(|thumbnails| thumbnails.and_on_disk(on_disk));
-    let (jobs, job_bytes) = plan.thumbnail_jobs(SEARCH_JOBS);
     let (data_dir, cache_bytes) = (config.node.data_dir.clone(), SEARCH_CACHE_BYTES_MAX.min(plan.limit_bytes / 32));
-    let search = SearchOptions { data_dir, free_bytes_min, cache_bytes, jobs, job_bytes };
+    let search = SearchOptions { data_dir, free_bytes_min, cache_bytes, jobs: SEARCH_JOBS.min(count), slots };
     DriveOptions {
         thumbnails,
         contents: drive.search_contents.then(|| ContentSearch::new(search)),

@@ -31,6 +31,7 @@ pub mod search;
 pub mod session;
 pub mod session_details;
 pub mod shares;
+pub mod slots;
 pub(crate) mod spaces;
 pub mod thumbnails;
 pub mod transfer;

@@ -16,7 +16,7 @@ section! {
         /// empty, old revisions are thinned out over time and the latest ones are kept.
         revision_retention: Option<Duration> = None;
         /// How many thumbnails a machine makes at once, each in a process of up to 1 GiB. A low memory limit lowers
-        /// both. If empty, it makes none.
+        /// both. Search extracts text within the same limit. If empty, the machine makes no thumbnails.
         thumbnail_jobs: Option<NonZeroUsize> = NonZeroUsize::new(2);
         /// Memory for the thumbnails that a machine keeps. A small one takes about 30 kB.
         thumbnail_cache_bytes: ByteSize = ByteSize::mib(256);

@@ -24,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::drive::contents::extractor::Extractor;
 use crate::drive::contents::schedule::{Lane, Schedule};
+use crate::drive::slots::Slots;
 use crate::{Result, Services};
 
 pub use onggi_search::words::Query;
@@ -37,10 +38,10 @@ pub struct SearchOptions {
     pub free_bytes_min: u64,
     /// For term dictionaries and extracted texts.
     pub cache_bytes: u64,
-    /// Drives that are indexed at once. As many processes again may run for searches.
+    /// Drives that are indexed at once.
     pub jobs: NonZeroUsize,
-    /// The memory of one process and its input.
-    pub job_bytes: u64,
+    /// Shared with thumbnails.
+    pub slots: Slots,
 }
 
 /// One for all disks of a process. Cheap to clone.
@@ -58,23 +59,26 @@ struct Shared {
     running: tokio::sync::Mutex<()>,
     lookups: Arc<Semaphore>,
     hit_reads: Semaphore,
+    /// Hits that hold a slot or wait for one, so that a page of them does not queue ahead of thumbnails.
     hit_processes: Semaphore,
+    slots: Slots,
 }
 
 impl ContentSearch {
     pub fn new(options: SearchOptions) -> Self {
-        let SearchOptions { data_dir, free_bytes_min, cache_bytes, jobs, job_bytes } = options;
+        let SearchOptions { data_dir, free_bytes_min, cache_bytes, jobs, slots } = options;
         Self(Arc::new(Shared {
             indexes: Arc::new(Indexes::new(data_dir.join("search"), cache_bytes / 4 * 3, free_bytes_min)),
             data_dir,
-            extractor: Extractor::new(job_bytes, cache_bytes / 4),
+            extractor: Extractor::new(slots.job_bytes, cache_bytes / 4),
             jobs: jobs.get(),
             schedule: Mutex::default(),
             has_work: Notify::new(),
             running: tokio::sync::Mutex::default(),
             lookups: Arc::new(Semaphore::new(READS_MAX)),
             hit_reads: Semaphore::new(READS_MAX),
-            hit_processes: Semaphore::new(jobs.get()),
+            hit_processes: Semaphore::new(slots.count.get()),
+            slots,
         }))
     }
 

@@ -11,7 +11,6 @@ use std::collections::HashMap;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io;
-use std::num::NonZeroUsize;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::os::unix::process::ExitStatusExt;
@@ -35,6 +34,7 @@ use crate::Error;
 use crate::drive::DriveService;
 use crate::drive::revisions::StoredFile;
 use crate::drive::sandbox::{self, file_in_memory, installed};
+use crate::drive::slots::Slots;
 use crate::drive::thumbnails::maker::Source;
 use crate::drive::thumbnails::on_disk::OnDisk;
 
@@ -82,16 +82,13 @@ impl From<io::Error> for ThumbnailError {
 pub struct Thumbnails {
     shared: Arc<Shared>,
     on_disk: Option<OnDisk>,
-    /// The memory of one process and its input.
-    job_bytes: u64,
 }
 
 struct Shared {
     kept: Cache<Key, Kept, BySize>,
-    jobs: NonZeroUsize,
-    running: Semaphore,
-    /// Only `jobs` requests of an owner queue for `running`, so that a gallery does not hold up other users. Each request
-    /// holds a reference, which counts it.
+    slots: Slots,
+    /// Only as many requests of an owner queue for slots as there are slots, so that a gallery does not hold up other
+    /// users. Each request holds a reference, which counts it.
     owners: Mutex<HashMap<UserId, Weak<Semaphore>>>,
 }
 
@@ -141,16 +138,11 @@ impl Offer {
 }
 
 impl Thumbnails {
-    pub fn new(jobs: NonZeroUsize, kept_bytes: u64) -> Self {
+    /// Files that are too large for a slot get no thumbnail.
+    pub fn new(slots: Slots, kept_bytes: u64) -> Self {
         let items = usize::try_from(kept_bytes / USUAL_BYTES).unwrap_or(usize::MAX).max(1);
-        let (kept, running) = (Cache::with_weighter(items, kept_bytes, BySize), Semaphore::new(jobs.get()));
-        let shared = Arc::new(Shared { kept, jobs, running, owners: Mutex::default() });
-        Self { shared, on_disk: None, job_bytes: u64::MAX }
-    }
-
-    /// Limits the memory of each process and its input together. Larger files get no thumbnail.
-    pub fn within(self, job_bytes: u64) -> Self {
-        Self { job_bytes, ..self }
+        let kept = Cache::with_weighter(items, kept_bytes, BySize);
+        Self { shared: Arc::new(Shared { kept, slots, owners: Mutex::default() }), on_disk: None }
     }
 
     /// Keeps them across restarts, too.
@@ -168,7 +160,8 @@ impl Thumbnails {
         let Wanted { owner, file, media_type, edge } = wanted;
         let source = Source::of(media_type).ok_or(ThumbnailError::Impossible("its type has none"))?;
         let input_bytes = file.revision.bytes.min(if source == Source::Video { 2 * VIDEO_END_BYTES } else { u64::MAX });
-        if input_bytes > SOURCE_BYTES_MAX.min(self.job_bytes / 2) {
+        let job_bytes = self.shared.slots.job_bytes;
+        if input_bytes > SOURCE_BYTES_MAX.min(job_bytes / 2) {
             return Err(ThumbnailError::Impossible("it is too large"));
         }
         let revision = &file.revision;
@@ -186,13 +179,12 @@ impl Thumbnails {
         let missing = ThumbnailError::Impossible(missing);
         let program = source.program().map(|name| installed(name).ok_or(missing)).transpose()?;
         let of_owner = self.queue_of(owner)?;
-        let memory = self.job_bytes - input_bytes;
+        let memory = job_bytes - input_bytes;
         let making = async {
             let _of_owner = of_owner.acquire().await;
             // Before the turn, so that an owner who waits for memory holds up no other.
-            let _memory =
-                ticket::reserve(self.job_bytes.min(CHARGED_BYTES_MAX)).await.map_err(|_| ThumbnailError::Busy)?;
-            let _turn = self.shared.running.acquire().await;
+            let _memory = ticket::reserve(job_bytes.min(CHARGED_BYTES_MAX)).await.map_err(|_| ThumbnailError::Busy)?;
+            let _turn = self.shared.slots.for_request().await;
             let input = copy_in_memory(drive, file, source).await?;
             if source == Source::Heif {
                 return of_heif(input, edge, program, memory).await;
@@ -224,7 +216,7 @@ impl Thumbnails {
             return Err(ThumbnailError::Busy);
         }
         let queue = owners.get(&owner).and_then(Weak::upgrade);
-        let queue = queue.unwrap_or_else(|| Arc::new(Semaphore::new(self.shared.jobs.get())));
+        let queue = queue.unwrap_or_else(|| Arc::new(Semaphore::new(self.shared.slots.count.get())));
         owners.insert(owner, Arc::downgrade(&queue));
         Ok(queue)
     }
@@ -288,11 +280,13 @@ async fn make(
 
 #[cfg(test)]
 mod tests {
+    use std::num::NonZeroUsize;
+
     use super::*;
 
     #[test]
     fn one_owner_cannot_fill_the_queue() {
-        let thumbnails = Thumbnails::new(NonZeroUsize::MIN, 0);
+        let thumbnails = Thumbnails::new(Slots::new(NonZeroUsize::MIN, u64::MAX), 0);
         let fill = |owner| std::iter::from_fn(|| thumbnails.queue_of(UserId(owner)).ok()).collect::<Vec<_>>();
         let mut queues: Vec<_> = (1..=5).map(fill).collect();
         assert_eq!(queues.iter().map(Vec::len).collect::<Vec<_>>(), [32, 32, 32, 32, 0]);

@@ -120,6 +120,7 @@ impl Extractor {
     }
 
     /// Returns what can be read of a damaged or huge file, which may be nothing. After an error, it may help to try again.
+    /// Unless the file is plain text, the caller holds a slot.
     pub(super) async fn text(&self, drive: &DriveService, source: &Source) -> Result<Arc<str>, BoxError> {
         let bytes = source.file.revision.bytes;
         if source.format == Format::Plain {

@@ -17,7 +17,7 @@ use onggi_search::words;
 use tokio::time::{Instant, timeout};
 
 use crate::drive::DriveService;
-use crate::drive::contents::extractor::{Source, UNREAD};
+use crate::drive::contents::extractor::{Format, Source, UNREAD};
 use crate::drive::contents::progress::{DriveState, Progress};
 use crate::drive::contents::{ContentSearch, blocking};
 use crate::drive::entries::Entry;
@@ -207,7 +207,11 @@ impl Turn<'_> {
             self.changes.insert(entry, None);
             return Ok(());
         };
-        let text = timeout(FILE_TIME_MAX, self.search.0.extractor.text(self.drive, &source)).await;
+        let text = {
+            let shared = &self.search.0;
+            let _slot = if source.format == Format::Plain { None } else { Some(shared.slots.for_indexing().await) };
+            timeout(FILE_TIME_MAX, shared.extractor.text(self.drive, &source)).await
+        };
         let (mut document, mut terms) = (source.document(), String::new());
         match text.unwrap_or_else(|late| Err(late.into())) {
             Ok(text) => terms = blocking(move || words::terms(&text)).await?,

@@ -192,6 +192,7 @@ impl ContentSearch {
         let needs_process = cached.is_none() && source.format != Format::Plain;
         let permits = if needs_process { &shared.hit_processes } else { &shared.hit_reads };
         let _permit = permits.acquire().await?;
+        let _slot = if needs_process { Some(shared.slots.for_request().await) } else { None };
         let text = match cached {
             Some(text) => text,
             None => shared.extractor.text(drive, source).await?,

@@ -16,6 +16,7 @@ use crate::accounts::identity::NewUser;
 use crate::drive::actor::Actor;
 use crate::drive::name;
 use crate::drive::new_file::{FileClaims, FileTarget};
+use crate::drive::slots::Slots;
 use crate::drive::thumbnails::{Thumbnails, Wanted};
 use crate::{KeyPair, Services};
 
@@ -75,7 +76,7 @@ async fn they_are_encrypted_and_last_as_long_as_their_revisions() {
 
     // The files are no pictures, so a thumbnail can only come from the disk.
     let after = on_disk(parent.path(), 1 << 20, 0);
-    let thumbnails = Thumbnails::new(NonZeroUsize::MIN, 1 << 20).and_on_disk(after.clone());
+    let thumbnails = Thumbnails::new(Slots::new(NonZeroUsize::MIN, u64::MAX), 1 << 20).and_on_disk(after.clone());
     let wanted = Wanted { owner: ana.principal.user, file: &files[0], media_type: "image/png", edge: 480 };
     assert_eq!(thumbnails.get(&drive, wanted).await.unwrap(), PICTURE);
     fs::copy(path_of(&files[0]), path_of(&files[2])).unwrap();
