@@ -261,7 +261,7 @@ def test_only_admins_manage_teams(server, people):
 
 def test_groups_become_teams(tmp_path):
     with ExitStack() as stack:
-        company = Company(tmp_path, stack, claims_in_token=False, team_groups="eng*,board")
+        company = Company(tmp_path, stack, claims_in_token=False, allowed_groups="*", team_groups="eng*,board")
 
         def teams():
             return {one["name"]: one["member_count"] for one in team(company.server, "list")["teams"]}
@@ -273,3 +273,14 @@ def test_groups_become_teams(tmp_path):
         team(company.server, "add", "board", "ann")
         company.provider.hire("ann", ["staff", "eng-ops"])
         wait_until("the next check", lambda: teams() == {"board": 1, "eng/web": 0, "eng-ops": 1})
+
+        # A refresh that brings neither an ID token nor groups changes nothing.
+        omitted = company.provider.file.with_suffix(".json.omitted")
+        company.provider.change(omits_id_token=True)
+        wait_until("a refresh without an ID token", omitted.exists)
+        company.provider.hire("ann", None)
+        before = omitted.stat().st_size
+        wait_until("a whole check", lambda: omitted.stat().st_size >= before + 2)
+        assert teams()["eng-ops"] == 1
+        company.provider.hire("ann", [])
+        wait_until("an empty claim counts", lambda: teams()["eng-ops"] == 0)

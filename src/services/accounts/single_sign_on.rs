@@ -539,7 +539,10 @@ impl SingleSignOn {
                 }
             }
         };
+        // Without an ID token, a missing claim says nothing: the groups may be only there.
+        let tells_teams = issued.id_token.is_some() || !self.wants_groups(&claims);
         if word != Word::Out
+            && tells_teams
             && let Err(error) = self.follow_groups(user, &claims).await
         {
             tracing::warn!(user = user.0, %error, "cannot change the teams of a person; the next check tries again");

@@ -1,7 +1,7 @@
 // An identity provider for the tests of single sign-on: oidc-provider, with a sign-in page that asks only for a name.
 // Usage: provider.cjs PORT SETTINGS. The file has the client and the people, who are read again for each request.
 const { generateKeyPairSync } = require('node:crypto')
-const { readFileSync } = require('node:fs')
+const { appendFileSync, readFileSync } = require('node:fs')
 const { createServer } = require('node:http')
 const { text } = require('node:stream/consumers')
 
@@ -34,6 +34,12 @@ async function main() {
       const person = settings().people[accountId]
       return person && { accountId, claims: () => ({ sub: accountId, ...person }) }
     },
+  })
+  provider.use(async (context, next) => {
+    await next()
+    if (!settings().omits_id_token || !context.body?.id_token) return
+    delete context.body.id_token
+    appendFileSync(`${file}.omitted`, '.')
   })
   const answer = provider.callback()
   createServer((request, response) => {
