@@ -170,6 +170,14 @@ pub(crate) async fn follow_address(metadata: &MetadataAccess, user: UserId, addr
     commit(metadata, MailChange::SetMailAddress { user, address, is_managed: true }).await
 }
 
+/// Removes the address of a person for whom the directory has none any more. One that was set here stays.
+pub(crate) async fn forget_followed_address(metadata: &MetadataAccess, user: UserId) -> Result<()> {
+    if !read_recipient(metadata, user).await?.is_some_and(|known| known.contact.is_managed) {
+        return Ok(());
+    }
+    commit(metadata, MailChange::SetMailAddress { user, address: None, is_managed: false }).await
+}
+
 async fn read_recipient(metadata: &MetadataAccess, user: UserId) -> Result<Option<Recipient>> {
     metadata.read_system(move |view| query::recipient(view, user)).await
 }

@@ -233,6 +233,8 @@ def test_mail_and_second_factors(tmp_path, stack, slapd):
     relay.token("eve", 1)
     wait_until("the outbox is sent", lambda: json.loads(company.admin("--json", "mail", "status"))["waiting"] == 0)
     assert not relay.of("ana")
+    slapd.change(ana, "delete", "mail")
+    wait_until("the address is gone", lambda: company.admin("mail", "address", "ana").strip() == "none")
 
     session = company.minio("ana")
     assert not fails(session.list_buckets)

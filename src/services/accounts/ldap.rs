@@ -14,6 +14,7 @@ use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::account::person::{self, DIRECTORY, PersonRecord};
 use onggi_ldap::{Connection, Directory, Person};
+use onggi_mail::MailAddress;
 use tokio::sync::Semaphore;
 
 use crate::accounts::teams::TeamService;
@@ -138,9 +139,11 @@ impl LdapService {
         if let Err(error) = self.teams.follow_groups(user, profile.teams.clone()).await {
             tracing::warn!(user = user.0, %error, "cannot make a person's teams follow the directory");
         }
-        if let Some(address) = &profile.person.mail
-            && let Err(error) = mail::follow_address(&self.metadata, user, address).await
-        {
+        let followed = match profile.person.mail.as_deref().filter(|address| MailAddress::parse(address).is_ok()) {
+            Some(address) => mail::follow_address(&self.metadata, user, address).await,
+            None => mail::forget_followed_address(&self.metadata, user).await,
+        };
+        if let Err(error) = followed {
             tracing::warn!(user = user.0, %error, "cannot store the mail address of a person");
         }
     }
