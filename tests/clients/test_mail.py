@@ -19,9 +19,9 @@ from aiosmtpd.smtp import AuthResult
 from cluster import Cluster, Member
 from contract import Contract
 from drive_user import PASSWORD, administer, sign_in, sign_up
+from password_doors import Doors, error_of
 from server import Server, free_ports
 from test_replication import wait_until
-from test_second_factor import Doors, error_of
 
 BINARY = Path(os.environ.get("ONGGI_BIN", ""))
 ORIGIN, SECRET, NEW = "https://drive.example", "the password of the relay", "another password of these tests"
