@@ -88,7 +88,8 @@
     const untold = shared.takeUntold()
     const [first] = untold
     if (!first || page === 'with-me') return
-    const text = untold.length > 1 ? t('with_me_told', { count: untold.length }) : t('with_me_told_by', { owner: first.owner, name: first.name })
+    const one = t(first.space ? 'with_me_told_space' : 'with_me_told_by', { owner: first.owner, name: first.name })
+    const text = untold.length > 1 ? t('with_me_told', { count: untold.length }) : one
     toasts.say(text, { text: t('with_me_show'), run: () => router.go('/with-me') })
   }
 

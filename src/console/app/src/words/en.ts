@@ -311,6 +311,7 @@ export const en = {
   with_me_new: 'new',
   with_me_news: '{count} new',
   with_me_told: '{count} items were shared with you.',
+  with_me_told_space: 'You were added to the space “{name}”.',
   with_me_told_by: '{owner} shared “{name}” with you.',
   with_me_show: 'Show',
   with_me_replace: 'Upload a new version of {name}',

@@ -296,6 +296,7 @@ export const ko: Table = {
   with_me_new: '새 항목',
   with_me_news: '새 항목 {count}개',
   with_me_told: '새로 공유받은 항목이 {count}개 있습니다.',
+  with_me_told_space: '“{name}” 팀 공간의 멤버가 되었습니다.',
   with_me_told_by: '{owner} 님이 “{name}” 항목을 공유했습니다.',
   with_me_show: '보기',
   with_me_replace: '{name}의 새 버전 업로드',
