@@ -19,6 +19,7 @@ pub enum Note {
     Address { link: String },
     PasswordSet,
     Share { by: String, file: String },
+    Space { name: String },
     Upload { folder: String, file: String, link: String },
     Mention { by: String, file: String, text: String, link: String },
     AlarmRaised { host: u64, name: String, text: String, time: String },
@@ -144,6 +145,13 @@ impl Reader<'_> {
                 self.either(
                     format!("{by} shared “{file}” with you"),
                     format!("{by} 님이 “{file}” 항목을 공유했습니다"),
+                ),
+                format!("{origin}/with-me"),
+            ],
+            Note::Space { name } => vec![
+                self.either(
+                    format!("You were added to the space “{name}”"),
+                    format!("“{name}” 팀 공간의 구성원이 되었습니다"),
                 ),
                 format!("{origin}/with-me"),
             ],

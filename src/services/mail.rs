@@ -63,6 +63,7 @@ impl MailOptions {
 #[derive(Clone, Debug)]
 pub enum Notice {
     Share { by: String, file: String },
+    Space { by: String, space: String },
     Upload { folder: String, file: String, link: String },
     Mention { by: String, file: String, text: String, link: String },
 }
@@ -196,6 +197,7 @@ impl Notice {
                 let note = Note::Share { by: name(&by), file: name(&file) };
                 (MailKind::Shares, by, note)
             }
+            Self::Space { by, space } => (MailKind::Shares, by, Note::Space { name: name(&space) }),
             // Visitors have no names, so all uploads to one folder count together.
             Self::Upload { folder, file, link } => {
                 let note = Note::Upload { folder: name(&folder), file: name(&file), link: own_link(&link) };

@@ -38,11 +38,11 @@ impl ShareService {
     }
 
     async fn notify_all(&self, actor: &Actor, entry: EntryId, users: &[UserId]) -> Result<()> {
-        let file = match entry == EntryId::ROOT {
-            true => actor.principal.name.clone(),
-            false => name_of(&self.drive.entry(actor, At::Entry(entry)).await?),
+        let by = actor.user_name().to_owned();
+        let notice = match entry == EntryId::ROOT {
+            true => Notice::Space { by, space: actor.principal.name.clone() },
+            false => Notice::Share { by, file: name_of(&self.drive.entry(actor, At::Entry(entry)).await?) },
         };
-        let notice = Notice::Share { by: actor.user_name().to_owned(), file };
         for user in users {
             if *user != actor.user() {
                 self.mail.notify(*user, notice.clone()).await?;
