@@ -2,13 +2,15 @@
 <script lang="ts">
   import { begin, offerOf } from '../api/factors'
   import { session } from '../app/session.svelte'
+  import Button from '../ui/Button.svelte'
   import Notice from '../ui/Notice.svelte'
   import { inWords } from '../words/errors'
   import { t } from '../words/words'
   import Enrol from './Enrol.svelte'
   import SecondStep from './SecondStep.svelte'
 
-  const { user, password, refusal }: { user: string; password: string; refusal: unknown } = $props()
+  const { user, password, refusal, cancel }: { user: string; password: string; refusal: unknown; cancel: () => void } = $props()
+  let isAdded = $state(false)
   const offer = $derived(offerOf(refusal))
 </script>
 
@@ -16,13 +18,14 @@
 {#if offer}
   <SecondStep first={offer} send={(second) => session.signIn(user, password, second)} />
 {:else}
-  <p>{t('factor_must')}</p>
+  {#if !isAdded}<p>{t('factor_must')}</p>{/if}
   {#await begin(user, password) then ticket}
-    <Enrol {ticket} done={() => session.ask()} />
+    <Enrol {ticket} added={() => (isAdded = true)} done={() => session.ask()} />
   {:catch error}
     <Notice>{inWords(error)}</Notice>
   {/await}
 {/if}
+{#if !isAdded}<Button weight="quiet" onclick={cancel}>{t('cancel')}</Button>{/if}
 
 <style>
   h2 {

@@ -11,7 +11,8 @@
   import RecoveryCodes from './RecoveryCodes.svelte'
   import { Steps } from './steps.svelte'
 
-  const { ticket, done }: { ticket: api.Ticket; done: () => void } = $props()
+  /** `added` is called once the factor exists, and `done` once its recovery codes are saved. */
+  const { ticket, added, done }: { ticket: api.Ticket; added?: () => void; done: () => void } = $props()
   const steps = new Steps()
   let name = $state('')
   let otp = $state('')
@@ -25,6 +26,7 @@
       session.hasUnsavedText = true
       try {
         codes = await api.change(ticket, { ...made, ...(ticket.needs_new_password && { new_password: password }) })
+        added?.()
         await session.doubted()
       } finally {
         session.hasUnsavedText = false

@@ -47,8 +47,7 @@
   {#if refusal}
     <section>
       <h1>{t('product')}</h1>
-      {#await managing(import('../factors/AfterPassword.svelte')) then { default: AfterPassword }}<AfterPassword user={user.trim()} {password} {refusal} />{:catch error}<p role="alert">{inWords(error)}</p>{/await}
-      <Button weight="quiet" onclick={() => ((refusal = null), (password = ''))}>{t('cancel')}</Button>
+      {#await managing(import('../factors/AfterPassword.svelte')) then { default: AfterPassword }}<AfterPassword user={user.trim()} {password} {refusal} cancel={() => ((refusal = null), (password = ''))} />{:catch error}<p role="alert">{inWords(error)}</p>{/await}
     </section>
   {:else}
     <form onsubmit={submit}>

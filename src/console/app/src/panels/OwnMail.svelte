@@ -90,4 +90,7 @@
     gap: var(--gap-2);
     min-height: var(--target);
   }
+  input {
+    accent-color: var(--clay);
+  }
 </style>

@@ -48,7 +48,7 @@ export const manage = {
   factor_no_passkeys: '패스키를 쓰려면 IP 주소가 아닌 호스트 이름과 HTTPS가 필요합니다.',
   factor_no_answer: '브라우저가 패스키의 응답을 받지 못했습니다.',
   factor_app: '인증 앱',
-  factor_scan: '앱으로 스캔하거나 아래의 키를 입력하세요. 이전에 추가한 앱은 더 이상 쓸 수 없습니다.',
+  factor_scan: '앱으로 스캔하거나 아래의 키를 입력하세요. 이전에 추가한 앱이 있다면 더 이상 쓸 수 없습니다.',
   factor_qr: '인증 앱용 QR 코드',
   factor_app_code: '앱에 표시된 코드',
   factor_add_app: '앱 추가',
@@ -77,7 +77,7 @@ export const manage = {
   server_edit_bucket: '{name} 버킷 편집',
 
   give_title: '“{name}” 소유권 넘기기',
-  give_text: '새 소유자가 폴더와 모든 버전, 링크, 구성원을 넘겨받고, 내 폴더는 휴지통으로 갑니다. 관리자가 넘기는 경우가 아니면 상대가 먼저 수락해야 합니다.',
+  give_text: '새 소유자가 폴더와 모든 버전, 링크, 구성원을 넘겨받고, 내 폴더는 휴지통으로 갑니다. 관리자가 넘기는 경우가 아니면 상대가 먼저 수락해야 하며, 팀 공간에는 바로 넘어갑니다.',
   give_user: '새 소유자',
   give_submit: '넘기기',
   transfer_offer: '{from} 님이 “{name}” 폴더를 넘기려고 합니다. 내 저장 공간을 {size} 사용합니다.',
