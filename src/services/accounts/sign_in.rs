@@ -190,7 +190,12 @@ impl AccountService {
         };
         if let Err(error) = &proven {
             let (user, address, client) = (sign_in.user.escape_debug(), sign_in.address, sign_in.client.escape_debug());
-            tracing::warn!(target: "onggi::audit", %user, %address, %client, %error, "sign-in refused");
+            // The usual first step must not look like an attack to tools that block addresses.
+            if matches!(error, AccountError::FactorNeeded(_)) {
+                tracing::info!(target: "onggi::audit", %user, %address, %client, "sign-in needs a second factor");
+            } else {
+                tracing::warn!(target: "onggi::audit", %user, %address, %client, %error, "sign-in refused");
+            }
         }
         proven
     }
