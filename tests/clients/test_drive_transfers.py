@@ -137,23 +137,23 @@ def test_history_links_and_members_go_along(binary, server, people):
 
 def test_a_crash_and_writes_meanwhile_lose_nothing(server, people):
     cem, dua = people("cem", "dua")
-    cem.fill("/work/many", 9)
-    cem.put("/work/removed", b"old")
-    offer = dua.post("/transfers/accept", transfer=cem.post("/transfers/create", path="/work", user="dua")["id"])
+    cem.fill("/plans/many", 9)
+    cem.put("/plans/removed", b"old")
+    offer = dua.post("/transfers/accept", transfer=cem.post("/transfers/create", path="/plans", user="dua")["id"])
     dua.until(offer, lambda now: now["files_done"] > 0)
     server.restart()
 
     # These are refused once the folder is sealed or gone.
-    many, acknowledged = cem.ask("post", "/files/metadata", json={"path": "/work/many"}), None
-    is_removed = cem.status("/files/delete", path="/work/removed") == 200
+    many, acknowledged = cem.ask("post", "/files/metadata", json={"path": "/plans/many"}), None
+    is_removed = cem.status("/files/delete", path="/plans/removed") == 200
     for number in range(3):
-        if many.ok and cem.status("/files/move", **{"from": many.json()["id"], "to": f"/work/many {number}"}) == 200:
+        if many.ok and cem.status("/files/move", **{"from": many.json()["id"], "to": f"/plans/many {number}"}) == 200:
             acknowledged = f"many {number}"
     assert dua.until(offer)["state"] == "done"
-    names = {entry["name"]: entry for entry in dua.post("/files/list", path="/work")["entries"]}
+    names = {entry["name"]: entry for entry in dua.post("/files/list", path="/plans")["entries"]}
     assert set(names) == {acknowledged or "many"} | (set() if is_removed else {"removed"})
     assert names[acknowledged or "many"]["files"] == 512
-    assert [entry["name"] for entry in dua.post("/files/list", path="")["entries"]] == ["work"]
+    assert [entry["name"] for entry in dua.post("/files/list", path="")["entries"]] == ["plans"]
 
 
 def test_a_full_quota_or_a_cancel_leaves_the_source_as_it_was(binary, server, people):
