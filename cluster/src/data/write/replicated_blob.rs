@@ -155,7 +155,9 @@ impl ReplicatedBlob {
             self.take_in_finished();
             self.drop_those_down();
             self.start_syncs(layout);
-            self.check()?;
+            if let Some(other) = self.check_or_move()? {
+                return Ok(Waited::Move(other));
+            }
             if !self.quorum.is_durable() {
                 if let Some(other) = self.way_out() {
                     return Ok(Waited::Move(other));
@@ -204,11 +206,28 @@ impl ReplicatedBlob {
         }
         let held = self.held_since.get_or_insert_with(Instant::now).elapsed();
         let is_due = held >= HELD_MAX || held.as_secs_f64() >= self.sent_bytes as f64 / COPY_BYTES_PER_SECOND;
+        if is_due { self.other_volume() } else { None }
+    }
+
+    /// Like `check`, but returns another volume instead of an error if this one has a slow disk. A slow client's body is
+    /// not waiting here when a disk begins to hang, so its append may time out, or the disk be marked failed, before
+    /// `way_out` is asked.
+    fn check_or_move(&self) -> Result<Option<Arc<ReplicaSet>>> {
+        let Err(error) = self.check() else { return Ok(None) };
+        let has_slow = self.set.voters.iter().any(|node| self.destination.remote.is_slow(*node));
+        // `settle` needs a layout, which has at least one byte.
+        if !has_slow || !self.may_move || self.broken || self.sent_bytes == 0 {
+            return Err(error);
+        }
+        self.other_volume().map(Some).ok_or(error)
+    }
+
+    fn other_volume(&self) -> Option<Arc<ReplicaSet>> {
         // What was sent must be readable without the slow disks.
         let is_fast = |node: &NodeId| self.set.voters.contains(node) && !self.destination.remote.is_slow(*node);
         let writing = self.quorum.writing().into_iter().map(|replica| self.parts[replica].member.node);
         let sources = writing.chain(self.quorum.synced_on()).filter(is_fast).count();
-        if !is_due || sources < usize::from(self.set.data_shards.max(1)) {
+        if sources < usize::from(self.set.data_shards.max(1)) {
             return None;
         }
         self.destination.instead_of_slow(&self.set)
@@ -245,7 +264,9 @@ impl ReplicatedBlob {
         loop {
             self.take_in_finished();
             self.drop_those_down();
-            self.check()?;
+            if let Some(other) = self.check_or_move()? {
+                return Ok(Waited::Move(other));
+            }
             if self.quorum.on_their_way_to_majority() >= in_flight_max {
                 if let Some(other) = self.way_out() {
                     return Ok(Waited::Move(other));

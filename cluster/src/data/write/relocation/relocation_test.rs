@@ -67,6 +67,32 @@ async fn a_body_that_needs_a_slow_disk_moves_to_another_volume() {
     }
 }
 
+/// The client pauses for longer than an append may take. The short body finds that out at its sync, and the long one
+/// before its second chunk.
+#[tokio::test(start_paused = true)]
+async fn the_body_of_a_slow_client_moves_after_its_append_has_timed_out() {
+    let chunk_bytes = CHUNK_BYTES as usize;
+    for (first, other, data_shards) in [(&[2, 3][..], &[2, 4][..], 0), (&[3, 2, 1][..], &[1, 2, 4][..], 2)] {
+        for bytes in [chunk_bytes, 3 * chunk_bytes + 1000] {
+            let nodes = TestNodes::start(4, 3).await;
+            add_volume(&nodes, 1, first, data_shards);
+            hang(&nodes, SLOW);
+            let body = body(bytes, 1);
+            let mut writer = nodes.node(1).data.client().blob_writer(OWNER, false);
+            writer.push(body.slice(..chunk_bytes)).await.expect("goes on its way");
+            add_volume(&nodes, 2, other, data_shards);
+            nodes.network.set_slow(&[SLOW]);
+            sleep(Duration::from_secs(15)).await;
+            writer.push(body.slice(chunk_bytes..)).await.expect("goes on its way");
+            let content = writer.finish().await.expect("is stored");
+            assert_eq!(layout_of(&content).blob.volume(), Some(VolumeId(2)));
+            assert_eq!(freed_volumes(&nodes), [1]);
+            nodes.network.stop(NodeId(2));
+            assert_eq!(nodes.node(1).read(&content, 0..bytes as u64).await.expect("survives a failure"), body);
+        }
+    }
+}
+
 /// The long body moves before its end is encrypted.
 #[tokio::test(start_paused = true)]
 async fn an_encrypted_body_moves_from_shards_to_copies_and_only_its_first_id_is_freed() {
