@@ -135,6 +135,21 @@ tests:
           - exp_labels: { severity: ticket, instance: n1, node: 1 }
             exp_annotations: { summary: "the disk of node 1 is slow or hangs, and is avoided: check the disk and its cable" }
 
+  - name: the mail server is down for ten minutes, and then for half an hour
+    interval: 1m
+    input_series:
+      - { series: 'onggi_mail_late_seconds{instance="n1"}', values: "0+60x10 0x8 0+60x30 0x5" }
+      - { series: 'onggi_mail_late_seconds{instance="n2"}', values: "0x56" }
+    alert_rule_test:
+      - { eval_time: 10m, alertname: OnggiMailStuck }
+      - { eval_time: 35m, alertname: OnggiMailStuck }
+      - eval_time: 36m
+        alertname: OnggiMailStuck
+        exp_alerts:
+          - exp_labels: { severity: ticket, instance: n1 }
+            exp_annotations: { summary: "mail has waited for more than 15 minutes: `onggi admin mail status` says why" }
+      - { eval_time: 52m, alertname: OnggiMailStuck }
+
   - name: a certificate ends, a clock is wrong, a node is not ready
     interval: 1m
     input_series:
