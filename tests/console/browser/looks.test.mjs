@@ -71,7 +71,7 @@ test('the pages for managing fit a phone, in the dark and in Korean', async () =
   const root = await browser.person({ ...phone, colorScheme: 'dark', locale: 'ko-KR' })
   const { page } = root
   await root.signIn(node, { name: 'root', password: rootPassword })
-  const pages = { overview: 'main li', server: 'main li', 'server/cluster': '[role=meter]', 'server/requests': 'main li', access: 'main form' }
+  const pages = { overview: 'main li', server: 'main li', 'server/teams': 'main form', 'server/cluster': '[role=meter]', 'server/requests': 'main li', access: 'main form' }
   for (const [address, loaded] of Object.entries(pages)) {
     await page.goto(`${node.web}/${address}`)
     await page.waitForSelector(loaded)
@@ -112,7 +112,7 @@ test('the server refuses in Korean, too', async () => {
 
   const read = (path) => readFileSync(join(import.meta.dirname, '../../..', path), 'utf8')
   const services = readdirSync(join(import.meta.dirname, '../../../src/services'), { recursive: true }).filter((name) => name.endsWith('.rs'))
-  const server = [read('cluster/metadata/src/refusal.rs'), ...services.map((name) => read(`src/services/${name}`))].join()
+  const server = [read('cluster/metadata/src/refusal.rs'), read('src/mail/lib.rs'), ...services.map((name) => read(`src/services/${name}`))].join()
   const messages = [...read('src/console/app/src/words/ko-refusals.ts').matchAll(/^ {2}'(.+?)':/gm)].map((match) => match[1])
   assert.deepEqual([messages.length > 20, messages.filter((message) => !server.includes(`"${message}`))], [true, []])
 })
