@@ -13,7 +13,7 @@ use onggi_web::headers::Origin;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{Accounts, AuthenticatedCaller, request_body, second_factor};
+use crate::{Accounts, AuthenticatedCaller, mail, request_body, second_factor};
 
 #[derive(Deserialize, ToSchema)]
 #[schema(as = OpenConsole)]
@@ -57,10 +57,12 @@ pub async fn open(
 ) -> Result<Response> {
     request_body::refuse_other_sites(request.headers())?;
     let device = name(request.headers().get(USER_AGENT).and_then(|value| value.to_str().ok()));
+    let language = mail::language_of_page(request.headers());
     let Open { user, password, otp, passkey } = request_body::json(request).await?;
     let (password, second) = (Secret::new(password), second_factor::step(origin, otp, passkey));
     let sign_in = SignIn { user, password, second, device, client: String::new(), address: address.ip() };
     let session = accounts.service.open_console(sign_in).await?;
+    mail::follow_page(&accounts, session.user.id, language).await;
     let body = crate::json(&Session { user: &session.user.name, admin: session.user.admin, csrf: &session.csrf });
     Ok(crate::with_cookie(body, &session.cookie))
 }
@@ -81,6 +83,7 @@ pub async fn show(
         .ok_or(AccountError::Invalid("this request requires the session cookie of the web page"))?;
     let csrf = accounts.service.csrf_of(&cookie)?;
     let principal = &caller.principal;
+    mail::follow_page(&accounts, principal.user, mail::language_of_page(&headers)).await;
     let body = crate::json(&Session { user: &principal.name, admin: principal.admin, csrf: &csrf });
     Ok(crate::with_cookie(body, &Secret::new(cookie)))
 }

@@ -3,6 +3,9 @@
 
 use axum::extract::{Request, State};
 use axum::response::Response;
+use http::HeaderMap;
+use http::header::ACCEPT_LANGUAGE;
+use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::mail::{MailKind, MailLanguage};
 use onggi_services::Secret;
 use onggi_services::accounts::Caller;
@@ -12,6 +15,7 @@ use onggi_web::headers::Origin;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::authorize::page::Language;
 use crate::{Accounts, AuthenticatedCaller, request_body, second_factor};
 
 #[derive(Clone, Copy, Serialize, Deserialize, ToSchema)]
@@ -61,6 +65,7 @@ struct MailSettings {
     managed: bool,
     /// Whether a change of the address needs the password.
     needs_password: bool,
+    /// Until the user chooses one, the language in which the user last opened the web page.
     language: LanguageOfMail,
     /// The kinds that are turned off.
     muted: Vec<KindOfMail>,
@@ -129,6 +134,22 @@ async fn settings(accounts: &Accounts, caller: &Caller) -> Result<Response> {
             MailLanguage::Korean => LanguageOfMail::Ko,
         },
     }))
+}
+
+/// Returns the language of the web page in this browser. Programs name none.
+pub fn language_of_page(headers: &HeaderMap) -> Option<MailLanguage> {
+    headers.contains_key(ACCEPT_LANGUAGE).then(|| match Language::of(headers) {
+        Language::English => MailLanguage::English,
+        Language::Korean => MailLanguage::Korean,
+    })
+}
+
+/// A failure must not keep the user from the page, whose next load tries again.
+pub async fn follow_page(accounts: &Accounts, user: UserId, language: Option<MailLanguage>) {
+    let Some(language) = language else { return };
+    if let Err(error) = accounts.mail.follow_language(user, language).await {
+        tracing::debug!(%error, "cannot store the language of a user's mail");
+    }
 }
 
 /// Find out whether the server sends mail

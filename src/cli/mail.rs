@@ -26,7 +26,7 @@ pub enum MailCommand {
         /// Maximum total size of the user's buckets, like 50GiB
         #[arg(long, value_name = "SIZE", value_parser = ByteSize::parse)]
         quota: Option<ByteSize>,
-        /// Language of the user's mail
+        /// Language of the user's mail, until the user opens the web page
         #[arg(long, value_parser = ["en", "ko"])]
         language: Option<String>,
     },

@@ -33,6 +33,11 @@ pub fn first_code(from_stdin: bool) -> Result<String> {
     next_code(from_stdin, "Code from the new app: ", "put a code of the new app on the next line of standard input")
 }
 
+/// Reads a mailed link, which is as secret as a password.
+pub fn link(from_stdin: bool) -> Result<String> {
+    next_code(from_stdin, "Link from the mail: ", "put the link on the first line of standard input")
+}
+
 fn next_code(from_stdin: bool, question: &str, missing: &str) -> Result<String> {
     let stdin = std::io::stdin();
     if !from_stdin || stdin.is_terminal() {

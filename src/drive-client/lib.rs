@@ -20,6 +20,7 @@ mod download;
 mod entries;
 mod hashed_file;
 mod mail;
+mod mail_link;
 mod parallel_upload;
 mod report;
 mod rewind;
@@ -53,6 +54,10 @@ enum Verb {
     Login(account::LoginArguments),
     /// List or change your second factors
     SecondFactor(second_factor::FactorArguments),
+    /// Ask for a mail with a link that sets a new password
+    ForgotPassword(account::UserAtServer),
+    /// Use a mailed link: accept an invitation, set a new password or confirm an address
+    UseLink(mail_link::LinkArguments),
     #[command(flatten)]
     SignedIn(SignedIn),
 }
@@ -160,6 +165,8 @@ async fn execute(arguments: DriveArguments) -> Result<()> {
     let verb = match verb {
         Verb::Login(login) => return account::login(&home, login, json).await,
         Verb::SecondFactor(arguments) => return second_factor::run(&home, arguments, json).await,
+        Verb::ForgotPassword(who) => return mail_link::ask_for_link(&home, who, json).await,
+        Verb::UseLink(arguments) => return mail_link::use_link(&home, arguments, json).await,
         Verb::SignedIn(verb) => verb,
     };
     let mut client = DriveClient::signed_in(&home)?;

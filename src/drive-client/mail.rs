@@ -22,7 +22,7 @@ pub struct MailArguments {
     /// line
     #[arg(long, requires = "address")]
     password_stdin: bool,
-    /// Language of your mail
+    /// Language of your mail; until you choose one, it follows the web page
     #[arg(long, value_parser = ["en", "ko"])]
     language: Option<String>,
     /// Get these kinds of mail; only admins get alarms

@@ -148,6 +148,20 @@ impl MailService {
         Ok(commit(&self.metadata, MailChange::ChooseMail { user, language, muted }).await?)
     }
 
+    /// Makes the language of the web page that of the user's mail, unless the user has chosen one. Writes nothing if
+    /// it is known, without a server, or while some node has an older release.
+    pub async fn follow_language(&self, user: UserId, language: MailLanguage) -> Result<()> {
+        if !self.has_server() {
+            return Ok(());
+        }
+        let known = read_recipient(&self.metadata, user).await?;
+        let is_news = known.is_some_and(|to| !to.contact.has_chosen_language && to.contact.language != language);
+        if !is_news || self.metadata.require_level(Level(3)).await.is_err() {
+            return Ok(());
+        }
+        commit(&self.metadata, MailChange::FollowLanguage { user, language }).await
+    }
+
     fn seal(&self, note: &Note) -> Result<Bytes> {
         let text = serde_json::to_vec(note).map_err(|error| Error::Secret(error.into()))?;
         Ok(self.secrets.seal(NOTE, &text)?)

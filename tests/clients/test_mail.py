@@ -176,6 +176,26 @@ def test_an_invitation_and_a_forgotten_password(office):
     assert office.relay.mail("anna", 2)["Subject"] == "Your password was changed"
 
 
+def test_mailed_links_on_the_command_line(office, tmp_path):
+    def drive(verb, *flags, user="ivo", lines=()) -> str:
+        typed = [BINARY, "drive", "--home", tmp_path, verb, office.server.web, "--user", user, "--ca", office.owner.ca_file, *flags]
+        done = subprocess.run(typed, input="\n".join(lines), capture_output=True, text=True, timeout=60, check=False)
+        return done.stdout if done.returncode == 0 else f"failed: {done.stderr}"
+
+    def use(number, *password, user="ivo", to="ivo") -> str:
+        return drive("use-link", "--password-stdin", user=user, lines=[f"{ORIGIN}/mail#{office.relay.token(to, number)}", *password])
+
+    office.admin("mail", "invite", "ivo@example.com", "--name", "ivo")
+    assert "this link is for the user ivo" in use(1, NEW, user="owner")
+    assert use(1, NEW, user="Ivo") == "the password is set\n"
+    assert "the link has expired" in use(1, NEW)
+    assert drive("forgot-password") == drive("forgot-password", user="nobody")
+    assert use(2, PASSWORD) == "the password is set\n"
+    office.post(sign_in(office.server, "ivo"), "/account/mail/address", address="ivan@example.com", password=PASSWORD).raise_for_status()
+    assert use(1, to="ivan") == "the address is confirmed\n"
+    office.settles()
+
+
 def test_mail_is_no_way_round_a_second_factor(office, tmp_path):
     fay = office.hire("fay")
     doors = Doors(fay.url, fay.ca_file, "fay")
@@ -234,6 +254,22 @@ def test_a_share_is_told_once_and_its_name_stays_text(office):
     office.share(f"/{name}", "cleo", role="editor")
     office.settles()
     assert len(office.relay.of("cleo")) == 1
+
+
+def test_mail_is_in_the_language_of_the_page_until_one_is_chosen(office):
+    hana = office.hire("hana")
+    doors, account = Doors(hana.url, hana.ca_file, "hana"), {"user": "hana", "password": PASSWORD}
+    cookies = doors.ask("post", "/console/session", json=account, headers={"Accept-Language": "fi, ko-KR;q=0.9, en;q=0.8"}).cookies
+    office.share("/jars", "hana")
+    assert office.relay.mail("hana", 1)["Subject"] == "owner 님이 “jars” 항목을 공유했습니다"
+
+    def after_page(language) -> str:
+        doors.ask("get", "/console/session", cookies=cookies, headers={"Accept-Language": language}).raise_for_status()
+        return office.api.ask("get", "/account/mail", token=hana.token).json()["language"]
+
+    assert [after_page(language) for language in (None, "fi", "ko")] == ["ko", "en", "ko"]
+    office.post(hana, "/account/mail", language="ko")
+    assert after_page("en") == "ko"
 
 
 def test_a_server_that_is_down_loses_nothing(office, tmp_path):

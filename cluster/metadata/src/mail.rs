@@ -71,6 +71,8 @@ pub struct ContactRecord {
     pub is_invited: bool,
     pub language: MailLanguage,
     pub muted: Vec<MailKind>,
+    /// Until then, `language` follows the web page.
+    pub has_chosen_language: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Field, Record)]
@@ -203,6 +205,9 @@ pub enum MailChange {
     /// Tells all admins of those that are not on record yet.
     #[tag(8)]
     AnnounceAlarms { news: Vec<AlarmNews> },
+    /// The user has opened the web page in this language. Does nothing once the user has chosen one.
+    #[tag(9)]
+    FollowLanguage { user: UserId, language: MailLanguage },
 }
 
 #[cfg(test)]

@@ -42,6 +42,7 @@ pub(super) fn measure(bed: &mut Bed) {
     let number = query::queued_mail(&bed.disk, user, kind).unwrap().unwrap().number;
     bed.flat(MailChange::SettleMail { to: user, kind, number, notes: 1, more: 0, result: MailResult::Sent });
     bed.flat(set_address(user));
+    bed.flat(MailChange::FollowLanguage { user, language: any() });
     bed.flat(MailChange::ChooseMail { user, language: any(), muted: any() });
     bed.flat(note(user));
     bed.flat(MailChange::ReportMailProblem { problem: any() });

@@ -21,10 +21,17 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &MailChange) -> Decision<Out
         MailChange::ChooseMail { user, language, muted } => {
             let mut contact = known(draft, *user)?.contact;
             contact.language = language.unwrap_or(contact.language);
+            contact.has_chosen_language |= language.is_some();
             if let Some(muted) = muted {
                 contact.muted = MailKind::NOTICES.into_iter().filter(|kind| muted.contains(kind)).collect();
             }
             draft.put(SystemSpace.contact(*user), &contact);
+        }
+        MailChange::FollowLanguage { user, language } => {
+            let contact = known(draft, *user)?.contact;
+            if !contact.has_chosen_language {
+                draft.put(SystemSpace.contact(*user), &ContactRecord { language: *language, ..contact });
+            }
         }
         MailChange::InviteUser { name, admin, quota_bytes, address, language, token, sealed } => {
             let user = invited_user(draft, name, *admin, *quota_bytes)?;

@@ -66,6 +66,19 @@ fn settle(group: &mut TestGroup, mail: &QueuedMailRecord, result: MailResult) {
 }
 
 #[test]
+fn the_language_follows_the_page_until_one_is_chosen() {
+    let mut group = group();
+    let mut after_page = |chosen: Option<MailLanguage>, language: MailLanguage| {
+        commit(&mut group, MailChange::ChooseMail { user: ANN, language: chosen, muted: Some(Vec::new()) });
+        commit(&mut group, MailChange::FollowLanguage { user: ANN, language });
+        query::recipient(&group.records, ANN).unwrap().unwrap().contact.language
+    };
+    assert_eq!(after_page(None, MailLanguage::Korean), MailLanguage::Korean);
+    assert_eq!(after_page(Some(MailLanguage::Korean), MailLanguage::English), MailLanguage::Korean);
+    assert_eq!(after_page(None, MailLanguage::English), MailLanguage::Korean);
+}
+
+#[test]
 fn no_invitation_gives_a_user_away() {
     let mut group = group();
     group.commit_system(SystemChange::CreateUser { name: "app".to_owned(), admin: false, quota_bytes: None });
