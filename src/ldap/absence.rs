@@ -5,7 +5,7 @@ use futures::future::BoxFuture;
 use onggi_base::config::ldap::LdapConfig;
 
 use crate::entry::{Person, person_attributes};
-use crate::searches::{GROUP_NAME, NO_ATTRIBUTES, parts_of};
+use crate::searches::{NO_ATTRIBUTES, named_group, parts_of};
 use crate::{Connection, Error, Result, filter};
 
 impl Connection {
@@ -44,10 +44,7 @@ impl Connection {
             let config = with_default_groups(self.directory.config());
             let members = config.filter_of_groups().filter(|_| !may_be_empty).map(filter::anybody).unwrap_or_default();
             for name in &config.allowed_groups {
-                let named = match name.strip_suffix('*') {
-                    Some(beginning) => filter::filled(&format!("({GROUP_NAME}=%s*)"), beginning, ""),
-                    None => filter::equal(GROUP_NAME, name.as_bytes()),
-                };
+                let named = named_group(name);
                 if !self.finds(config.group_bases(), format!("(&{named}{members})")).await? {
                     return Ok(false);
                 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use futures::future::BoxFuture;
+use ldap3::parse_filter;
 use onggi_base::config::ldap::LdapConfig;
 use onggi_base::outside::quoted;
 
@@ -12,6 +13,8 @@ use crate::{Connection, Error, Result, filter};
 const NAME_BYTES_MAX: usize = 256;
 /// A token of Active Directory holds about as many.
 const GROUPS_MAX: usize = 1000;
+/// OpenLDAP's default limit for one answer.
+const LISTED_MAX: usize = 500;
 /// The groups of so many groups are found by one search.
 const MEMBERS_AT_ONCE: usize = 50;
 pub const GROUP_NAME: &str = "cn";
@@ -100,6 +103,24 @@ impl Connection {
         })
     }
 
+    /// Returns the names of the groups in `ldap.team_groups` that have members, up to `LISTED_MAX` of each base.
+    pub fn team_groups(&mut self) -> BoxFuture<'_, Result<Vec<String>>> {
+        Box::pin(async move {
+            let directory = self.directory.clone();
+            let config = directory.config();
+            let Some(template) = config.filter_of_groups() else { return Ok(Vec::new()) };
+            let mut members = filter::anybody(template);
+            // A matching rule, like Active Directory's for nested groups, takes no `*`.
+            if parse_filter(&members).is_err() {
+                members = "(member=*)".to_owned();
+            }
+            let names: Vec<String> = config.team_groups.iter().map(|name| named_group(name)).collect();
+            let wanted = format!("(&(|{}){members})", names.concat());
+            let found = self.search(config.group_bases(), wanted, vec![GROUP_NAME.into()], LISTED_MAX).await?;
+            Ok(found.iter().filter_map(|group| group.text(GROUP_NAME).map(String::from)).collect())
+        })
+    }
+
     /// Fails unless the settings find somebody, and groups can be searched.
     pub fn try_searches(&mut self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
@@ -117,6 +138,14 @@ impl Connection {
             }
             Ok(())
         })
+    }
+}
+
+/// Returns the filter for a group's name in the settings, where a `*` at the end stands for any ending.
+pub fn named_group(name: &str) -> String {
+    match name.strip_suffix('*') {
+        Some(beginning) => filter::filled(&format!("({GROUP_NAME}=%s*)"), beginning, ""),
+        None => filter::equal(GROUP_NAME, name.as_bytes()),
     }
 }
 

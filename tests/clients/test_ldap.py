@@ -141,6 +141,25 @@ def test_the_directory_decides_who_gets_in(tmp_path, stack, slapd):
     assert "pass+word" not in company.server.log.read_text() and "LDAPPassword" not in company.server.log.read_text()
 
 
+def test_groups_become_teams_before_anybody_signs_in(tmp_path, stack, slapd):
+    slapd.group("team-kiln", slapd.hire("ana"))
+    for name in ["staff", "team-not valid!"]:
+        slapd.group(name)
+    slapd.add(f"cn=team-lead,ou=groups,{BASE}", objectClass="person", sn="no group")
+    company = Company(tmp_path, stack, slapd, team_groups="Team-*,ops")
+
+    def teams() -> list[tuple]:
+        return [(team["name"], team["from_group"]) for team in json.loads(company.admin("--json", "team", "list"))["teams"]]
+
+    wait_until("the group is a team", lambda: teams() == [("team-kiln", True)])
+    company.admin("space", "create", "market")
+    company.admin("space", "add", "market", "team-kiln", "--team", "--role", "editor")
+    assert company.sign_in("ana").ok and company.members("team-kiln") == ["ana"]
+    slapd.group("ops")
+    wait_until("a later group is a team", lambda: teams() == [("ops", True), ("team-kiln", True)])
+    wait_until("only these two checks wrote", lambda: company.server.log.read_text().count("have become teams") == 2)
+
+
 def test_who_leaves_is_locked_out_but_a_fault_locks_nobody_out(tmp_path, stack, slapd):
     ana, ben, cho = (slapd.hire(name) for name in ["ana", "ben", "cho"])
     staff = slapd.group("staff", ana, ben, cho)

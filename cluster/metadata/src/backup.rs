@@ -316,7 +316,7 @@ pub(crate) fn change_cluster(draft: &mut Draft<'_>, change: &RestoreCluster) -> 
         (_, Some(false)) => return Err(Refusal::Restoring.into()),
         (RestoreCluster::BeginRestore { .. }, Some(true)) => {}
         (RestoreCluster::BeginRestore { .. }, None) => {
-            check_new(draft)?;
+            free_numbers(draft)?;
             draft.put(SystemSpace.restore(), &RestoreRecord { backup_ms, has_accounts: false });
         }
         (_, None) => return Err(Refusal::NoRestore.into()),
@@ -330,13 +330,13 @@ pub(crate) fn change_cluster(draft: &mut Draft<'_>, change: &RestoreCluster) -> 
 }
 
 /// The numbers of users and of root's buckets must be free for those of the backup.
-fn check_new(draft: &Draft<'_>) -> Decision<()> {
+fn free_numbers(draft: &mut Draft<'_>) -> Decision<()> {
     let cluster: ClusterRecord = draft.get(&SystemSpace.cluster())?.ok_or(Refusal::ClusterInUse)?;
     let has_buckets = account::query::owns_bucket_name(draft.view(), UserId::ROOT)?
         || has_any(draft.view(), &SystemSpace.dropped_buckets())?;
-    match cluster.last_user > UserId::ROOT.0 || has_buckets {
+    match has_buckets {
         true => Err(Refusal::ClusterInUse.into()),
-        false => Ok(()),
+        false => account::team::free_numbers(draft, cluster.last_user.saturating_sub(UserId::ROOT.0)),
     }
 }
 

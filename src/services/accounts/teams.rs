@@ -9,6 +9,7 @@ use std::time::Instant;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::team::{self, Plan, TeamChange, TeamName, TeamRecord};
 use onggi_cluster::metadata::account::{UserRecord, query};
+use onggi_cluster::metadata::backup;
 use onggi_cluster::metadata::names::check_team_name;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::system_change::SystemChange;
@@ -19,7 +20,7 @@ use crate::accounts::user_name;
 use crate::error::{Error, Result};
 use crate::metadata_access::MetadataAccess;
 
-/// Groups of one person that are looked at. It bounds the size of a command.
+/// Groups that are looked at together. It bounds the size of a command.
 const GROUPS_MAX: usize = 1_000;
 
 /// Cheap to clone.
@@ -84,8 +85,7 @@ impl TeamService {
     /// Makes the user's memberships that came from groups exactly those of these groups, and creates missing teams. A
     /// group whose name no team can have, or another team has, is left out. Writes nothing if nothing has changed.
     pub async fn follow_groups(&self, user: UserId, groups: Vec<String>) -> Result<()> {
-        let valid: BTreeSet<String> = groups.into_iter().filter(|group| check_team_name(group).is_ok()).collect();
-        let groups: Vec<TeamName> = valid.into_iter().take(GROUPS_MAX).map(team_name).collect();
+        let groups = valid_names(groups);
         let asked = groups.clone();
         let plan = self.metadata.read_system(move |view| team::plan(view, user, &asked)).await?;
         // During an upgrade, people still sign in. Nobody is in a team before it has ended.
@@ -95,6 +95,24 @@ impl TeamService {
         self.commit(TeamChange::FollowGroups { user, groups }).await?;
         let (joined, left) = (plan.join.len() + plan.create.len(), plan.leave.len());
         tracing::info!(target: "onggi::audit", user = user.0, joined, left, "the user's teams follow their groups");
+        Ok(())
+    }
+
+    /// Creates the teams that `follow_groups` would, without members. Writes nothing if none is missing.
+    pub(crate) async fn create_for_groups(&self, groups: Vec<String>) -> Result<()> {
+        let asked = valid_names(groups);
+        let read = self.metadata.read_system(move |view| match backup::restore(view)? {
+            // The numbers must stay free for those of the backup.
+            Some(_) => Ok(Vec::new()),
+            None => team::missing(view, &asked),
+        });
+        let groups: Vec<TeamName> = read.await?;
+        if groups.is_empty() {
+            return Ok(());
+        }
+        let created = groups.len();
+        self.commit(TeamChange::CreateForGroups { groups }).await?;
+        tracing::info!(target: "onggi::audit", created, "groups of the directory have become teams");
         Ok(())
     }
 
@@ -128,6 +146,11 @@ impl TeamService {
         self.metadata.teams.clear();
         outcome.map(drop)
     }
+}
+
+fn valid_names(groups: Vec<String>) -> Vec<TeamName> {
+    let valid: BTreeSet<String> = groups.into_iter().filter(|group| check_team_name(group).is_ok()).collect();
+    valid.into_iter().take(GROUPS_MAX).map(team_name).collect()
 }
 
 fn team_name(name: String) -> TeamName {

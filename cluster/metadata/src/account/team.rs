@@ -26,6 +26,8 @@ const MEMBERS_MAX: u64 = 10_000;
 const TEAMS_OF_USER_MAX: usize = 200;
 /// Limit for each user who shares with a team, so that nobody can fill its list.
 const SHARED_BY_ONE_MAX: usize = 1_000;
+/// Teams that the beginning of a restore deletes in one command.
+const UNUSED_MAX: u64 = 1_000;
 
 /// Names with equal keys are the same. The proposer folds them.
 #[derive(Clone, Debug, PartialEq, Eq, Field)]
@@ -74,6 +76,9 @@ pub enum TeamChange {
     /// Removes the note, unless it was renewed since `noted_ms`.
     #[tag(6)]
     ForgetShare { team: UserId, by: UserId, folder: EntryId, noted_ms: u64 },
+    /// Creates the `missing` teams of these groups, without members.
+    #[tag(7)]
+    CreateForGroups { groups: Vec<TeamName> },
 }
 
 /// What makes a user's teams agree with their groups.
@@ -162,6 +167,18 @@ pub fn plan(view: &dyn MetadataView, user: UserId, groups: &[TeamName]) -> Resul
     Ok(plan)
 }
 
+/// Returns the groups whose names no team has, as far as teams can still be created.
+pub fn missing(view: &dyn MetadataView, groups: &[TeamName]) -> Result<Vec<TeamName>> {
+    let mut by_key = BTreeMap::new();
+    for group in groups {
+        if team_by_key(view, &group.key)?.is_none() {
+            by_key.entry(group.key.as_str()).or_insert(group);
+        }
+    }
+    let free = if by_key.is_empty() { 0 } else { teams_left(view)? };
+    Ok(by_key.into_values().take(free).cloned().collect())
+}
+
 /// Returns how many teams can still be created.
 fn teams_left(view: &dyn MetadataView) -> Result<usize> {
     Ok(TEAMS_MAX - first_keys(view, &SystemSpace.teams(), TEAMS_MAX)?.len())
@@ -198,8 +215,33 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &TeamChange) -> Decision<Out
                 draft.delete(key);
             }
         }
+        TeamChange::CreateForGroups { groups } => {
+            let names = missing(draft.view(), groups)?;
+            for name in &names {
+                create(draft, name, true)?;
+            }
+        }
     }
     Ok(Outcome::Done)
+}
+
+/// Frees the `taken` numbers after root's for a restore. Refused unless all are those of unused teams of groups, which a
+/// new cluster with a directory creates by itself.
+pub(crate) fn free_numbers(draft: &mut Draft<'_>, taken: u64) -> Decision<()> {
+    let all = if taken <= UNUSED_MAX { teams(draft.view())? } else { Vec::new() };
+    if all.len() as u64 != taken {
+        return Err(Refusal::ClusterInUse.into());
+    }
+    for team in &all {
+        if !team.is_from_group || team.members > 0 || !shares(draft.view(), team.id)?.is_empty() {
+            return Err(Refusal::ClusterInUse.into());
+        }
+    }
+    for team in &all {
+        draft.delete(SystemSpace.team_name(&team.key));
+        draft.delete(SystemSpace.team(team.id));
+    }
+    Ok(())
 }
 
 /// Called for a user who is deleted.

@@ -107,6 +107,7 @@ fn of_teams(bed: &mut Bed) {
         team::teams(view);
         team::shares(view, big);
         team::plan(view, ANN, &groups);
+        team::missing(view, &groups);
     }
 }
 

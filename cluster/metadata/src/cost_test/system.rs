@@ -104,6 +104,7 @@ fn teams(bed: &mut Bed) {
     bed.flat(change(TeamChange::RemoveFromTeam { team, user: ANN }));
     bed.linear(change(TeamChange::FollowGroups { user: ANN, groups: vec![team_named("group")] }));
     bed.flat(change(TeamChange::FollowGroups { user: UserId::ROOT, groups: vec![team_named("group")] }));
+    bed.linear(change(TeamChange::CreateForGroups { groups: vec![team_named("empty")] }));
     bed.linear(change(TeamChange::NoteShare { team, by: ANN, folder }));
     bed.flat(change(TeamChange::ForgetShare { team, by: ANN, folder, noted_ms: bed.time_ms }));
     bed.linear(change(TeamChange::DeleteTeam { team }));

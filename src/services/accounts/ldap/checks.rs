@@ -1,4 +1,4 @@
-//! The periodic check of all persons of the directory.
+//! The periodic check of all persons of the directory, and of the groups that become teams.
 //! Every machine asks by itself and commits only differences, so an idle store writes nothing.
 //! Invariant: a person's `step` is read before the question, so of two machines' answers only one is committed.
 
@@ -14,7 +14,7 @@ use onggi_ldap::Connection;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::accounts::ldap::{LdapService, Profile, Verdict, is_current, verdict_of};
+use crate::accounts::ldap::{LdapService, Profile, Verdict, is_current, is_named, verdict_of};
 use crate::{Error, Result};
 
 const FIRST_CHECK_AFTER: Duration = Duration::from_secs(10);
@@ -46,7 +46,24 @@ impl LdapService {
             if let Some(Err(error)) = stop.run_until_cancelled(Box::pin(self.check_all())).await {
                 tracing::warn!(%error, "cannot check the people of the directory; it is tried again");
             }
+            if let Some(Err(error)) = stop.run_until_cancelled(Box::pin(self.create_teams())).await {
+                tracing::warn!(%error, "cannot make teams of the directory's groups; it is tried again");
+            }
         }
+    }
+
+    /// Lets admins give spaces to a team before any of its members has signed in.
+    async fn create_teams(&self) -> anyhow::Result<()> {
+        let wanted = &self.config().team_groups;
+        if wanted.is_empty() {
+            return Ok(());
+        }
+        let mut connection = self.directory.connect().await?;
+        let mut groups = connection.team_groups().await?;
+        // The directory also matches a group's further names, which memberships do not follow.
+        groups.retain(|group| is_named(group, wanted));
+        self.teams.create_for_groups(groups).await?;
+        Ok(())
     }
 
     async fn check_all(&self) -> Result<()> {

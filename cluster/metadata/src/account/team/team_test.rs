@@ -1,4 +1,7 @@
-use super::{Plan, TEAMS_OF_USER_MAX, TeamChange, TeamName, members, plan, shares, team, team_by_key, teams_of};
+use super::{
+    Plan, TEAMS_OF_USER_MAX, TeamChange, TeamName, members, missing, plan, shares, team, team_by_key, teams_of,
+};
+use crate::backup::RestoreCluster;
 use crate::id::{EntryId, UserId};
 use crate::outcome::{Outcome, Refusal};
 use crate::system_change::SystemChange;
@@ -52,6 +55,39 @@ fn groups_change_only_what_came_from_groups() {
     assert_eq!(follow(&mut group, &["OPS"]), ["choir", "sales"]);
     assert_eq!(follow(&mut group, &["OPS", "ops"]), ["choir", "ops", "sales"]);
     assert_eq!(team(&group.records, sales).unwrap().unwrap().members, 1);
+}
+
+#[test]
+fn groups_become_teams_before_they_have_members() {
+    let mut group = group();
+    create(&mut group, "board");
+    let groups = ["board", "ops", "OPS"].map(named).to_vec();
+    assert_eq!(missing(&group.records, &groups).unwrap(), [named("ops")]);
+    assert_eq!(commit(&mut group, TeamChange::CreateForGroups { groups: groups.clone() }), Outcome::Done);
+    assert!(missing(&group.records, &groups).unwrap().is_empty(), "a repetition would write");
+    let ops = id_of(&group, "ops");
+    assert_eq!(follow(&mut group, &["board", "ops"]), ["ops"]);
+    assert_eq!(members(&group.records, ops, 9).unwrap(), [ANN]);
+}
+
+#[test]
+fn only_unused_teams_of_groups_give_way_to_a_restore() {
+    let (ops, in_use) = (UserId(2), || Outcome::Refused(Refusal::ClusterInUse));
+    let of_group = |name: &str| SystemChange::ChangeTeam(TeamChange::CreateForGroups { groups: vec![named(name)] });
+    let cases = [
+        (of_group("sales"), Outcome::Done),
+        (SystemChange::ChangeTeam(TeamChange::CreateTeam { name: named("choir") }), in_use()),
+        (SystemChange::ChangeTeam(TeamChange::AddToTeam { team: ops, user: UserId::ROOT }), in_use()),
+        (SystemChange::CreateUser { name: "ann".to_owned(), admin: false, quota_bytes: None }, in_use()),
+    ];
+    for (change, outcome) in cases {
+        let mut group = TestGroup::new();
+        group.commit_system(initialization());
+        group.commit_system(of_group("ops"));
+        group.commit_system(change);
+        assert_eq!(group.commit_system(SystemChange::Restore(RestoreCluster::BeginRestore { backup_ms: 1 })), outcome);
+        assert_eq!(team(&group.records, ops).unwrap().is_none(), outcome == Outcome::Done);
+    }
 }
 
 #[test]
