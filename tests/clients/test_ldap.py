@@ -310,6 +310,36 @@ def test_minios_variables_give_only_the_policies_of_groups(hosts, slapd):
         LdapIdentityProvider(hosts.url(0), "ben", PASSWORD).retrieve()
 
 
+def test_credentials_in_an_account_end_with_a_group_or_the_person(tmp_path, stack, slapd):
+    ana, ben, cho = (slapd.hire(name) for name in ["ana", "ben", "cho"])
+    _, writers, choir = slapd.group("readers", ana, ben, cho), slapd.group("writers", ana), slapd.group("choir", cho)
+    company = Company(tmp_path, stack, slapd, account="root")
+    company.server.endpoint.boto3().create_bucket(Bucket="kept")
+    iam = company.server.endpoint.boto3("iam")
+    for group, rights in [("readers", "ReadOnly"), ("writers", "Full")]:
+        iam.create_group(GroupName=group)
+        iam.attach_group_policy(GroupName=group, PolicyArn=f"arn:aws:iam::aws:policy/AmazonS3{rights}Access")
+    sessions = {name: company.minio(name) for name in ["ana", "ben", "cho"]}
+
+    def working() -> list[str]:
+        return [name for name, session in sessions.items() if not fails(session.list_buckets)]
+
+    assert working() == ["ana", "ben", "cho"]
+    sessions["ana"].make_bucket(bucket_name="written")
+    # A group without a policy gave nothing, and a further group takes nothing away.
+    slapd.change(choir, "delete", "member", cho)
+    slapd.change(writers, "add", "member", cho)
+    slapd.change(ben, "add", "pwdAccountLockedTime", "000001010000Z")
+    wait_until("the credentials of ben have ended", lambda: working() == ["ana", "cho"])
+    slapd.change(writers, "delete", "member", ana)
+    wait_until("the credentials of ana have ended", lambda: working() == ["cho"])
+
+    renewed = company.minio("ana")
+    assert not fails(renewed.list_buckets) and fails(lambda: renewed.remove_bucket(bucket_name="written"))
+    company.minio("cho").remove_bucket(bucket_name="written")
+    assert working() == ["cho"]
+
+
 @pytest.mark.skipif(os.geteuid() != 0, reason="NOT TESTED: Active Directory (Samba needs root)")
 def test_active_directory(tmp_path, stack):
     samba = Samba(tmp_path)

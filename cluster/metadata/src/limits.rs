@@ -166,6 +166,7 @@ static TABLE: &[Row] = &[
     // An issuer, and a subject of up to 255 characters (OpenID Connect Core 1.0 §2).
     row("the subject", 1024, &["Vouched.subject"]),
     row("the refresh token", REFRESH_TOKEN_BYTES + SEAL_BYTES, &["Vouched.sealed_token", "EndCheck.sealed_token"]),
+    row("the list of IAM groups", IAM_LINKS * IAM_NAME_BYTES, &["SetIamGroups.groups", "LeaveIamGroups.groups"]),
     row("the path of the IAM user", IAM_PATH_BYTES, &["Create.path", "IamUpdate.path"]),
     row(
         "the policy",

@@ -12,6 +12,7 @@ use futures::future::join_all;
 use onggi_base::config::ldap::LdapConfig;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::UserRecord;
+use onggi_cluster::metadata::account::iam::GROUP;
 use onggi_cluster::metadata::account::person::{self, DIRECTORY, PersonRecord};
 use onggi_ldap::{Connection, Directory, Person};
 use onggi_mail::MailAddress;
@@ -152,6 +153,11 @@ impl LdapService {
 impl Profile {
     fn subject(&self) -> String {
         format!("{DIRECTORY}{}", self.person.id)
+    }
+
+    /// Returns the stored names that IAM groups have if they are named like the person's groups.
+    fn iam_groups(&self) -> Vec<String> {
+        self.groups.iter().map(|group| format!("{GROUP}{group}")).collect()
     }
 }
 

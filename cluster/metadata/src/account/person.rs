@@ -21,7 +21,7 @@ use crate::view::{MetadataView, record};
 /// Begins the subjects of the directory. Those of a provider begin with its URL.
 pub const DIRECTORY: &str = "ldap ";
 
-#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[derive(Clone, Debug, PartialEq, Record)]
 #[record("person record")]
 pub struct PersonRecord {
     pub user: UserId,
@@ -37,6 +37,9 @@ pub struct PersonRecord {
     pub is_out: bool,
     /// Rises with each new token and each check, so that one node at a time uses a token.
     pub step: u64,
+    /// Stored names of the IAM groups that temporary credentials for the directory's password may have.
+    #[since(level = 3)]
+    pub iam_groups: Vec<String>,
 }
 
 impl PersonRecord {
@@ -70,6 +73,12 @@ pub enum PersonChange {
     /// Refused unless the record has `step`.
     #[tag(2)]
     EndCheck { user: UserId, step: u64, sealed_token: Option<Bytes>, word: Word },
+    /// Temporary credentials are issued with these.
+    #[tag(3)]
+    SetIamGroups { user: UserId, groups: Vec<String> },
+    /// Names only what ends, so that a slow check cannot undo a later `SetIamGroups` of other groups.
+    #[tag(4)]
+    LeaveIamGroups { user: UserId, groups: Vec<String> },
 }
 
 /// What a check found out.
@@ -114,6 +123,17 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &PersonChange) -> Decision<O
             draft.put(SystemSpace.person(*user), &person);
             Ok(Outcome::Done)
         }
+        PersonChange::SetIamGroups { user, groups } => {
+            let person = PersonRecord { iam_groups: groups.clone(), ..existing(draft, *user)? };
+            draft.put(SystemSpace.person(*user), &person);
+            Ok(Outcome::Done)
+        }
+        PersonChange::LeaveIamGroups { user, groups } => {
+            let mut person = existing(draft, *user)?;
+            person.iam_groups.retain(|group| !groups.contains(group));
+            draft.put(SystemSpace.person(*user), &person);
+            Ok(Outcome::Done)
+        }
     }
 }
 
@@ -125,8 +145,12 @@ fn add(draft: &mut Draft<'_>, subject: &str, name: &str, quota: Option<u64>, ado
     };
     draft.put(SystemSpace.subject(subject), &user);
     raise_revision(draft)?;
-    let (subject, asked_ms) = (subject.to_owned(), draft.time_ms);
-    Ok(PersonRecord { user, subject, sealed_token: None, heard_ms: 0, asked_ms, is_out: false, step: 0 })
+    let (subject, asked_ms, iam_groups) = (subject.to_owned(), draft.time_ms, Vec::new());
+    Ok(PersonRecord { user, subject, sealed_token: None, heard_ms: 0, asked_ms, is_out: false, step: 0, iam_groups })
+}
+
+fn existing(draft: &Draft<'_>, user: UserId) -> Decision<PersonRecord> {
+    Ok(draft.get::<PersonRecord>(&SystemSpace.person(user))?.ok_or(Refusal::StalePerson)?)
 }
 
 fn at_step(draft: &Draft<'_>, user: UserId, step: u64) -> Decision<PersonRecord> {

@@ -163,6 +163,8 @@ fn accounts(bed: &mut Bed) {
     bed.flat(SystemChange::ChangeFactors(FactorChange::Require { user: ANN, is_required: true }));
     bed.linear(SystemChange::ChangeFactors(FactorChange::RequireOfAll { is_required: true }));
     bed.flat(vouch("ben"));
+    bed.flat(SystemChange::ChangePerson(PersonChange::SetIamGroups { user: ANN, groups: any() }));
+    bed.flat(SystemChange::ChangePerson(PersonChange::LeaveIamGroups { user: ANN, groups: any() }));
     bed.flat(SystemChange::SetMasterKeys(MasterKeysRecord { step: 1, ..any() }));
     bed.flat(SystemChange::ChangeNamedKey { name: any(), change: any() });
     bed.flat(SystemChange::DeleteUser { user });

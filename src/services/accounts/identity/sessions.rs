@@ -8,8 +8,8 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use onggi_cluster::id::UserId;
-use onggi_cluster::metadata::account::factor;
 use onggi_cluster::metadata::account::iam::{self, ROLE};
+use onggi_cluster::metadata::account::{factor, person};
 use onggi_cluster::metadata::limits::IAM_LINKS;
 use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::outcome::Refusal;
@@ -61,7 +61,8 @@ pub enum SessionParent {
     User(u64),
     /// Somebody else who did. The session needs a role.
     Bearer,
-    /// The number of a user, who gave the directory's password. The session also ends once they need a second factor.
+    /// The number of a user, who gave the directory's password. The session also ends once they need a second factor,
+    /// or have left a group that its role has.
     Password(u64),
 }
 
@@ -180,7 +181,8 @@ impl IdentityService {
             SessionParent::Bearer => None,
             SessionParent::Password(user) => {
                 let user = UserId(user);
-                if self.metadata.read_system(move |view| factor::needs_second_factor(view, user)).await? {
+                let links = session.role.as_ref().and_then(|role| role.links.clone()).unwrap_or_default();
+                if self.metadata.read_system(move |view| has_ended(view, user, &links)).await? {
                     return Err(Error::Disabled);
                 }
                 Some(self.principal_of_account(user).await?)
@@ -254,4 +256,10 @@ impl IdentityService {
             found => Ok(found),
         }
     }
+}
+
+/// Returns whether a session for the directory's password has ended. `links` are those of its role.
+fn has_ended(view: &dyn MetadataView, user: UserId, links: &[String]) -> onggi_cluster::Result<bool> {
+    let groups = person::of_user(view, user)?.map(|record| record.iam_groups).unwrap_or_default();
+    Ok(factor::needs_second_factor(view, user)? || links.iter().any(|link| !groups.contains(link)))
 }

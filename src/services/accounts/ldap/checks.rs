@@ -187,6 +187,7 @@ impl LdapService {
         if let Some(profile) = profile
             && let Verdict::In { admin } = profile.verdict
         {
+            self.end_iam_groups(answer, profile).await?;
             self.follow(user.id, profile).await;
             if !is_current(record, user, admin) {
                 self.commit_word(record, Word::In { admin }).await?;
@@ -196,6 +197,20 @@ impl LdapService {
             self.commit_word(record, Word::Out).await?;
             tracing::info!(target: "onggi::audit", user = %user.name, "the directory no longer vouches for the user");
         }
+        Ok(())
+    }
+
+    /// Ends the temporary credentials that have a group which the person has left.
+    async fn end_iam_groups(&self, answer: &Answer, profile: &Profile) -> Result<()> {
+        let (mut groups, current) = (answer.record.iam_groups.clone(), profile.iam_groups());
+        groups.retain(|group| !current.contains(group));
+        if groups.is_empty() {
+            return Ok(());
+        }
+        let (user, left) = (&answer.user, groups.len());
+        let change = PersonChange::LeaveIamGroups { user: user.id, groups };
+        self.metadata.commit_system(SystemChange::ChangePerson(change)).await?;
+        tracing::info!(target: "onggi::audit", user = %user.name, left, "temporary credentials end with their groups");
         Ok(())
     }
 

@@ -5,7 +5,6 @@
 use std::time::Instant;
 
 use onggi_cluster::id::UserId;
-use onggi_cluster::metadata::account::iam::GROUP;
 use onggi_cluster::metadata::account::person::{PersonChange, PersonRecord};
 use onggi_cluster::metadata::account::{SetPassword, UserRecord, query, space};
 use onggi_cluster::metadata::names::check_user_name;
@@ -111,6 +110,12 @@ impl AccountService {
             return Err(AccountError::Denied(
                 "you need a second factor, which this call cannot take: use an access key",
             ));
+        }
+        if let Some((_, groups)) = &links
+            && ldap.record_of_user(Some(user.id)).await?.is_none_or(|record| record.iam_groups != *groups)
+        {
+            let change = PersonChange::SetIamGroups { user: user.id, groups: groups.clone() };
+            self.commit_system(SystemChange::ChangePerson(change)).await?;
         }
         Ok(LdapIdentity { user, links })
     }
@@ -237,8 +242,7 @@ async fn links_of(identity: &IdentityService, account: &str, profile: &Profile) 
         Err(Error::Refused(_)) => return Err(AccountError::Denied("`ldap.account` names no user")),
         account => account?.id,
     };
-    let groups: Vec<String> = profile.groups.iter().map(|group| format!("{GROUP}{group}")).collect();
-    let links = identity.links_with_policies(account, groups).await?;
+    let links = identity.links_with_policies(account, profile.iam_groups()).await?;
     match links.is_empty() {
         true => Err(AccountError::Denied("none of your groups is an IAM group with a policy")),
         false => Ok((account, links)),
