@@ -5,7 +5,7 @@ use axum::response::Response;
 use http::header::{ORIGIN, USER_AGENT};
 use onggi_base::http::timestamp::iso_8601;
 use onggi_services::Secret;
-use onggi_services::accounts::factors::{FactorAction, FactorRequest, SecondStep};
+use onggi_services::accounts::factors::{FactorAction, FactorRequest, PasswordSource, SecondStep};
 use onggi_services::accounts::{AccountError, SignIn};
 use onggi_web::auth::{PeerAddress, Result};
 use onggi_web::headers::{Origin, text};
@@ -22,6 +22,17 @@ struct SecondFactors {
     passkeys: Vec<Passkey>,
     /// How many are left.
     recovery_codes: u64,
+    password: Source,
+}
+
+/// Where the password is changed: here, in the LDAP directory, or at the provider of single sign-on.
+#[derive(Serialize, ToSchema)]
+#[schema(as = PasswordSource)]
+#[serde(rename_all = "snake_case")]
+enum Source {
+    Local,
+    Directory,
+    Provider,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -107,6 +118,11 @@ pub async fn list(
     AuthenticatedCaller(caller): AuthenticatedCaller,
 ) -> Result<Response> {
     let factors = accounts.service.own_factors(&caller).await?;
+    let password = match accounts.service.password_source(caller.principal.user).await? {
+        PasswordSource::Local => Source::Local,
+        PasswordSource::Directory => Source::Directory,
+        PasswordSource::Provider => Source::Provider,
+    };
     let passkeys = factors.record.passkeys.iter().map(|stored| Passkey {
         id: hex::encode(&stored.id),
         name: stored.name.clone(),
@@ -118,6 +134,7 @@ pub async fn list(
         authenticator: factors.record.authenticator.is_some(),
         passkeys: passkeys.collect(),
         recovery_codes: factors.record.recovery_codes.len() as u64,
+        password,
     }))
 }
 

@@ -94,7 +94,7 @@ def test_changes_take_a_fresh_proof_and_are_as_described(server):
     assert error_of(ben.change(ticket, "remove_authenticator")) == error_of(ben.change({"ticket": "x"}, "remove_authenticator")) == "begin_again"
     assert error_of(ben.page(otp=codes[1])) == "wrong_second_factor"
     listed = api.ask("get", "/account/second_factor", token=ben.token(otp=new[0]).json()["access_token"]).json()
-    assert listed == {"required": False, "authenticator": True, "passkeys": [], "recovery_codes": 9}
+    assert listed == {"required": False, "authenticator": True, "passkeys": [], "recovery_codes": 9, "password": "local"}
     api.covers("factors")
     assert ben.change(ben.page(BEGIN, otp=new[1]).json(), "remove_authenticator").ok
     assert ben.page().ok

@@ -135,6 +135,7 @@ def test_the_first_sign_in_makes_the_user(company):
     assert (answer.status_code, answer.headers["Location"]) == (303, "/drive/plans?view=grid")
     assert [company.session(browser)[field] for field in ("user", "admin")] == ["ann", True]
     assert company.user("ann")["quota_bytes"] == 1 << 30
+    assert browser.get(f"{company.web}/account/second_factor").json()["password"] == "provider"
     # The subject counts, not the name.
     company.provider.hire("anna", subject="7")
     browser, answer = company.sign_in("7", page="//elsewhere.example")

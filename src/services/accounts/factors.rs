@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::factor::{self, FactorChange, FactorsRecord, StoredPasskey};
-use onggi_cluster::metadata::account::{self, TokenHash, UserRecord};
+use onggi_cluster::metadata::account::{self, TokenHash, UserRecord, person};
 use onggi_cluster::metadata::backup;
 use onggi_cluster::metadata::outcome::Outcome;
 use onggi_cluster::metadata::system_change::SystemChange;
@@ -55,6 +55,15 @@ impl Factors {
     }
 }
 
+/// Who checks the user's first factor.
+#[derive(Clone, Copy, Debug)]
+pub enum PasswordSource {
+    Local,
+    Directory,
+    /// The user may have a local password as well.
+    Provider,
+}
+
 /// What a password is given for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
@@ -79,6 +88,14 @@ impl AccountService {
 
     pub async fn own_factors(&self, caller: &Caller) -> Result<Factors> {
         self.factors(manage(caller)?.principal.user).await
+    }
+
+    pub async fn password_source(&self, user: UserId) -> Result<PasswordSource> {
+        Ok(match self.metadata.read_system(move |view| person::of_user(view, user)).await? {
+            Some(record) if record.directory_id().is_none() => PasswordSource::Provider,
+            Some(_) if self.ldap.is_some() => PasswordSource::Directory,
+            _ => PasswordSource::Local,
+        })
     }
 
     /// Returns whether a factor is demanded of everybody, and the factors of each user.

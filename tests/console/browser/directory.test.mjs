@@ -1,4 +1,5 @@
 // Tests the page with an LDAP directory: a person signs in with its password, and an admin looks people up.
+import assert from 'node:assert/strict'
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -38,6 +39,9 @@ stage((set) => ({ node, browser } = set), { settings: [`ldap.servers=${url}`, 'l
 test('a person of the directory signs in, and an admin looks them up', async () => {
   const person = await browser.person()
   await person.signIn(node, kim)
+  await person.page.click('nav >> text=Devices')
+  await person.card('Password').getByText('Change it there.').waitFor()
+  assert.equal(await person.card('Password').locator('input').count(), 0)
   await person.context.close()
 
   const root = await browser.person()

@@ -13,6 +13,8 @@ export interface Factors {
   authenticator: boolean
   passkeys: { id: string; name: string; origin: string; created: string }[]
   recovery_codes: number
+  /** Where the password is changed. */
+  password: 'local' | 'directory' | 'provider'
 }
 
 /** Allows one change. */

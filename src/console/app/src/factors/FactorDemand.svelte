@@ -9,7 +9,11 @@
 
   /** Without a `name`, it is about everybody. */
   const { name }: { name?: string } = $props()
-  const demand = asked(() => api.demand(name))
+  const demand = asked(async () => {
+    const [own, ofAll] = await Promise.all([api.demand(name), name === undefined ? undefined : api.demand()])
+    // While everybody must have a factor, the demand of one user changes nothing.
+    return { ...own, isOverruled: Boolean(ofAll?.required) }
+  })
   let question = $state.raw<Question | null>(null)
 
   function ask(action: string, text: string, run: () => Promise<unknown>) {
@@ -19,17 +23,19 @@
 
 <Waiting answer={demand} />
 {#if demand.value}
-  {@const { required, authenticator, passkeys } = demand.value}
+  {@const { required, authenticator, passkeys, isOverruled } = demand.value}
   {@const action = required ? t('factor_waive') : t('factor_demand')}
   {@const has = authenticator || Boolean(passkeys)}
   <div>
     {#if name === undefined}
       <p>{required ? t('factor_all_must') : t('factor_all_may')}</p>
     {:else}
-      <p>{has ? t('factor_user_has') : t('factor_user_has_none')} {required ? t('factor_user_must') : ''}</p>
+      <p>{has ? t('factor_user_has') : t('factor_user_has_none')} {isOverruled ? t('factor_all_must') : required ? t('factor_user_must') : ''}</p>
       {#if has}<Button danger onclick={() => ask(t('factor_reset'), t('factor_reset_text', { name }), () => api.reset(name))}>{t('factor_reset')}</Button>{/if}
     {/if}
-    <Button onclick={() => ask(action, required ? t('factor_waive_text') : t('factor_demand_text'), () => api.setDemand(name, !required))}>{action}</Button>
+    {#if !isOverruled}
+      <Button onclick={() => ask(action, required ? t('factor_waive_text') : t('factor_demand_text'), () => api.setDemand(name, !required))}>{action}</Button>
+    {/if}
   </div>
 {/if}
 {#if question}<Confirm {question} close={() => (question = null)} />{/if}

@@ -1,9 +1,10 @@
 <!-- Signed-in devices, app passwords, and the user's own password and second factors. -->
 <script lang="ts">
   import * as account from '../api/account'
-  import { offerOf, type Offer } from '../api/factors'
+  import { factors, offerOf, type Offer } from '../api/factors'
   import type { Second } from '../api/session'
   import type { AppPassword, Device } from '../api/types'
+  import { asked } from '../app/asked.svelte'
   import { session } from '../app/session.svelte'
   import { toasts } from '../app/toasts.svelte'
   import OwnFactors from '../factors/OwnFactors.svelte'
@@ -19,6 +20,7 @@
   import QrCode from '../ui/QrCode.svelte'
   import Row from '../ui/Row.svelte'
   import ShortForm from '../ui/ShortForm.svelte'
+  import Waiting from '../ui/Waiting.svelte'
   import { dateTime, t } from '../words/words'
 
   const { user }: { user: string } = $props()
@@ -29,6 +31,9 @@
   let old = $state('')
   let next = $state('')
   let offer = $state.raw<Offer | null>(null)
+  const source = asked(async () => (await factors()).password)
+  // The server cannot tell whether somebody from single sign-on knows a local password.
+  let hasLocal = $state(false)
 
   const load = () =>
     attempt(async () => {
@@ -110,11 +115,20 @@
     </ShortForm>
   </Card>
   <Card title={t('password_title')}>
-    <ShortForm submit={change}>
-      <Field label={t('password_old')} type="password" autocomplete="current-password" required bind:value={old} />
-      <Field label={t('password_new')} type="password" autocomplete="new-password" required bind:value={next} />
-      <Button type="submit">{t('password_change')}</Button>
-    </ShortForm>
+    <Waiting answer={source} />
+    {#if source.value === 'directory'}
+      <p>{t('password_of_directory')}</p>
+    {:else if source.value === 'provider'}
+      <p>{t('password_of_provider')}</p>
+      <div><Button aria-expanded={hasLocal} onclick={() => (hasLocal = !hasLocal)}>{t('password_also_local')}</Button></div>
+    {/if}
+    {#if source.value === 'local' || hasLocal}
+      <ShortForm submit={change}>
+        <Field label={t('password_old')} type="password" autocomplete="current-password" required bind:value={old} />
+        <Field label={t('password_new')} type="password" autocomplete="new-password" required bind:value={next} />
+        <Button type="submit">{t('password_change')}</Button>
+      </ShortForm>
+    {/if}
   </Card>
   <OwnFactors {user} changed={load} />
 </Page>
