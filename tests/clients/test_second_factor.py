@@ -4,21 +4,28 @@ import base64
 import json
 import os
 import re
+import ssl
 import subprocess
+import threading
 from contextlib import ExitStack
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
+import requests
 
 from cluster import Cluster
 from contract import Contract
 from drive_user import PASSWORD, administer, s3_of, sign_up
 from ldap_servers import PASSWORD as DIRECTORY_PASSWORD
-from ldap_servers import Slapd
+from ldap_servers import Slapd, run
 from password_doors import BEGIN, CHANGE, CLIENT, Doors, error_of, oathtool
 from server import Server, ca_file
+from test_backup import backup, refusal, successor
 from test_ldap import Company
 from test_mail import Office
+from test_named_keys import start
 
 BINARY = Path(os.environ["ONGGI_BIN"])
 
@@ -168,6 +175,54 @@ def test_the_password_of_a_directory_is_not_enough_either(tmp_path):
         gus.check_closed("second_factor_required")
         assert company.assume("gus") == 403
         assert gus.page(otp=codes[0]).ok
+
+
+def stops_after_accounts(stack, server, certificate):
+    """Returns the server behind a proxy that refuses the step of a restore that follows the accounts."""
+
+    class Proxy(BaseHTTPRequestHandler):
+        def forward(self):
+            status, body = 400, b""
+            sent = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            if "/buckets?" not in self.path:
+                more = {"headers": dict(self.headers), "data": sent, "verify": str(server.endpoint.ca_file)}
+                answer = requests.request(self.command, server.web + self.path, timeout=60, **more)
+                status, body = answer.status_code, answer.content
+            self.send_response(status)
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+        do_GET = do_PUT = do_POST = forward
+
+    key, context = certificate.with_suffix(".key"), ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    new = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=proxy"]
+    run(*new, "-addext", "basicConstraints=CA:FALSE", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", certificate)
+    context.load_cert_chain(certificate, key)
+    proxy = stack.enter_context(ThreadingHTTPServer(("127.0.0.1", 0), Proxy))
+    proxy.socket = context.wrap_socket(proxy.socket, server_side=True)
+    threading.Thread(target=proxy.serve_forever, daemon=True).start()
+    stack.callback(proxy.shutdown)
+    return SimpleNamespace(web=f"https://127.0.0.1:{proxy.server_port}", endpoint=server.endpoint, data_dir=server.data_dir)
+
+
+def test_no_password_signs_in_during_an_interrupted_restore(tmp_path):
+    with ExitStack() as stack:
+        old, place = start(stack, tmp_path / "old"), tmp_path / "backups"
+        _, codes = person(old, "ann")[1].enrol()
+        # To the server, a user whose factor has not arrived yet looks like ben, who has none.
+        person(old, "ben")
+        backup(old, "create", place)
+        new = successor(stack, tmp_path / "new", old)
+        certificate = tmp_path / "proxy.pem"
+        assert "400" in refusal(stops_after_accounts(stack, new, certificate), "restore", place, "--ca", certificate)
+        new.restart()
+
+        ann, ben = (Doors(new.web, new.endpoint.ca_file, name) for name in ["ann", "ben"])
+        for refused in [ben.page(), ben.page(BEGIN), ben.token(), ben.authorize(), ann.page(otp=codes[0])]:
+            assert refused.status_code >= 400 and "until the restore" in refused.text and not refused.cookies, refused.text
+        backup(new, "restore", place)
+        assert ben.page().ok and error_of(ann.page()) == "second_factor_required" and ann.page(otp=codes[0]).ok
 
 
 def test_root_parts_its_password_from_its_key_and_can_be_recovered(server):
