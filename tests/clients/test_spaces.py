@@ -11,7 +11,7 @@ import pytest
 
 from drive_user import PASSWORD, administer, s3_of
 from server import Server
-from test_drive_webdav import Dav
+from test_drive_webdav import Dav, browser
 from test_iam import code_of
 from test_replication import wait_until
 from test_single_sign_on import BINARY
@@ -51,6 +51,11 @@ def found(server, people, name, *flags):
 
 def at(space, path):
     return f"/Shared with me/{space}{path}"
+
+
+def visit(person, link):
+    """Returns the status that somebody without an account gets."""
+    return browser(person.user).get(f"{link['url']}/download").status_code
 
 
 def test_roles_in_the_drive(server, people):
@@ -200,3 +205,36 @@ def test_folders_are_given_and_files_outlive_people(server, people, tmp_path):
     admin(server, "space", "delete", "works", "--with-files")
     admin(server, "space", "create", "works")
     assert (post(vic, "/files/list", root).status_code, admin(server, "space", "list", "works")) == (404, {"members": []})
+
+
+def test_managers_share_with_nextclouds_apps(server, people):
+    mia, ed, vic, eve = people
+    root, file = found(server, people, "press"), at("press", "/a.txt")
+    found(server, people, "print")
+    assert [ed.status("PUT", at(name, "/a.txt"), b"news") for name in ("press", "print")] == [201, 201]
+
+    def call(person, method, rest="", **fields):
+        url = f"{server.web}/ocs/v2.php/apps/files_sharing/api/v1/shares{rest}"
+        answer = person.ask(method, url, fields, OCS_APIRequest="true", Accept="application/json")
+        return answer.json()["ocs"]["data"] if answer.ok else answer.status_code
+
+    assert [call(person, "POST", path=file, shareType=3) for person in (ed, vic, eve)] == [403] * 3
+    link = call(mia, "POST", path=file, shareType=3)
+    assert (link["path"], link["uid_owner"], link["uid_file_owner"], visit(eve, link)) == (file, "mia", "press", 200)
+    assert [one["url"] for one in post(mia, "/links/list", root).json()["links"]] == [link["url"]]
+    share, other = (call(mia, "POST", path=at(name, "/a.txt"), shareType=0, shareWith="eve") for name in ("press", "print"))
+    assert [call(person, "GET", f"?path={file}") for person in (mia, ed, eve)] == [[share, link], [], []]
+    assert call(mia, "GET", f"?path={at('press', '')}&subfiles=true") == [share, link]
+    asked = '<propfind xmlns="DAV:" xmlns:o="http://owncloud.org/ns"><prop><o:share-types/><o:permissions/></prop></propfind>'
+    told = [person.ask("PROPFIND", file, asked, Depth="0").text for person in (mia, ed)]
+    assert [(text.count("<oc:share-type>"), ">SRG" in text) for text in told] == [(2, True), (0, False)]
+    for one in (link, share):
+        assert [call(person, method, f"/{one['id']}") for person in (ed, eve) for method in ("GET", "PUT", "DELETE")] == [404] * 6
+
+    own = next(one for one in call(mia, "GET", f"?path={at('press', '')}") if one["share_with"] == "mia")
+    assert call(mia, "PUT", f"/{own['id']}", permissions=own["permissions"]) == own
+    assert call(mia, "PUT", f"/{share['id']}", permissions=3)["permissions"] == 3
+    assert [call(mia, "DELETE", f"/{one['id']}") for one in (link, share)] == [[], []]
+    assert [visit(eve, link), eve.status("GET", file), eve.status("GET", at("print", "/a.txt"))] == [404, 404, 200]
+    admin(server, "space", "add", "print", "mia", "--role", "editor")
+    assert call(mia, "DELETE", f"/{other['id']}") == 404

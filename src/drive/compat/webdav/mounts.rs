@@ -111,6 +111,11 @@ impl Mount {
         self.shared.root.folder == EntryId::ROOT
     }
 
+    /// Returns whether it is a team space in which the user may share.
+    pub fn is_managed(&self) -> bool {
+        self.is_space() && self.shared.member.role == MemberRole::Manager
+    }
+
     /// Returns whether a path for members names the shared folder or file itself.
     pub fn is_top(&self, path: &[EntryName]) -> bool {
         path.len() == usize::from(!self.shared.top.record.is_folder())
@@ -179,6 +184,7 @@ impl Home {
         match self {
             Self::Own => format!("RGDNV{inside}"),
             Self::Index => "GNV".to_owned(),
+            Self::Shared(mount) if mount.is_managed() => format!("SRGDNV{inside}"),
             Self::Shared(mount) if mount.may_write() => format!("SGDNV{inside}"),
             Self::Shared(mount) if entry.record.id == mount.shared.root.folder => "SGDNV".to_owned(),
             Self::Shared(_) => "SG".to_owned(),

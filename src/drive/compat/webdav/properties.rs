@@ -384,8 +384,12 @@ impl Answer {
             _ => is_of_nextcloud(asked).then(|| UNLIMITED.to_string()),
         };
         let locks = if names.is_none() || is_named("lockdiscovery") { asked.locks().await? } else { Vec::new() };
-        let (with_links, members) = match is_named("share-types") && asked.mount.is_none() {
-            true => (asked.drive.entries_with_links(user).await?, asked.drive.all_members(user).await?),
+        let may_share = asked.mount.as_ref().is_none_or(|mount| mount.is_managed());
+        let (with_links, members) = match is_named("share-types") && may_share {
+            true => {
+                let owner = asked.drive.as_owner(charged.clone(), MemberRole::Manager).await?;
+                (asked.drive.entries_with_links(&owner).await?, asked.drive.all_members(&owner).await?)
+            }
             false => Default::default(),
         };
         let previews = if is_named("has-preview") { asked.previews() } else { Offer::default() };
@@ -451,7 +455,7 @@ impl Answer {
             (OWNCLOUD, "share-types", _) => {
                 [(WITH_USER, &self.with_members), (WITH_TEAM, &self.with_teams), (BY_LINK, &self.with_links)]
                     .into_iter()
-                    .filter(|(_, shared)| is_own && shared.contains(&entry.record.id))
+                    .filter(|(_, shared)| (is_own || self.is_in_space) && shared.contains(&entry.record.id))
                     .fold(String::new(), |xml, (kind, _)| format!("{xml}<oc:share-type>{kind}</oc:share-type>"))
             }
             (OWNCLOUD, "size", None) if path == "/" => (bytes + self.shared_bytes).to_string(),

@@ -3,6 +3,7 @@
 //! Invariant: a setting that links do not have is refused, unless it is empty or off.
 
 mod people;
+mod spaces;
 
 use std::collections::HashMap;
 
@@ -25,7 +26,7 @@ use onggi_web::headers::private;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use crate::compat::webdav::mounts::{Mounts, Spot};
+use crate::compat::webdav::mounts::{Home, Mounts};
 use crate::compat::webdav::{XML, actor, failure, forbidden, not_allowed, not_implemented};
 use crate::error::{DriveError, Result};
 use crate::operations::links::url;
@@ -52,12 +53,17 @@ pub struct Address {
     number: Option<String>,
 }
 
+#[derive(Clone)]
 struct Call<'a> {
     api: &'a DriveApi,
+    /// In their own drive.
+    user: &'a Actor,
+    /// The user, or the team space in whose name they act.
     actor: Actor,
-    origin: String,
+    home: Home,
+    origin: &'a str,
     /// Of the query and the body.
-    fields: HashMap<String, String>,
+    fields: &'a HashMap<String, String>,
 }
 
 pub async fn answer(State(api): State<DriveApi>, Path(address): Path<Address>, request: Request) -> Response {
@@ -105,7 +111,7 @@ fn text(value: &Value) -> String {
 
 async fn run(api: &DriveApi, number: Option<&str>, request: Request) -> Result<Value> {
     let (head, body) = request.into_parts();
-    let actor = actor(api, &head).await?;
+    let user = actor(api, &head).await?;
     // A browser that knows the app password would send it with a form of any site, but not with this header.
     if head.method != Method::GET && !head.headers.contains_key("ocs-apirequest") {
         return Err(forbidden("the header OCS-APIRequest is missing"));
@@ -117,16 +123,26 @@ async fn run(api: &DriveApi, number: Option<&str>, request: Request) -> Result<V
     } else {
         fields.extend(form_urlencoded::parse(&body).into_owned());
     }
-    let call = Call { api, actor, origin: request::origin(&head.uri, &head.headers), fields };
-    if let Some(number) = number
-        && let Some(member) = call.find_member(number).await?
-    {
-        return call.on_member(&head.method, member).await;
+    let origin = request::origin(&head.uri, &head.headers);
+    let mut call = Call { api, user: &user, actor: user.clone(), home: Home::Own, origin: &origin, fields: &fields };
+    if let Some(number) = number {
+        call = call.follow_number(number).await?;
+        if let Some(member) = call.find_member(number).await? {
+            return call.on_member(&head.method, member).await;
+        }
     }
     match (head.method.as_str(), number) {
         ("GET", None) if head.uri.path().ends_with("/sharees") => call.sharees().await,
-        ("GET", None) => call.list().await,
-        ("POST", None) => call.create().await,
+        ("GET", None) if call.is_set("shared_with_me") => call.list_received().await,
+        ("GET", None) => match call.follow_path().await? {
+            Some((there, at)) => there.list(at).await,
+            None => Ok(json!([])),
+        },
+        ("POST", None) => match call.follow_path().await? {
+            Some((there, Some(at))) => there.create(at).await,
+            Some((_, None)) => Err(DriveError::invalid("`path` is missing")),
+            None => Err(forbidden("only its owner, or a manager of its team space, can share this")),
+        },
         ("GET", Some(number)) => Ok(call.shown(&call.find(number).await?).into_iter().collect()),
         ("PUT", Some(number)) => call.update(call.find(number).await?).await,
         ("DELETE", Some(number)) => {
@@ -157,12 +173,7 @@ impl Call<'_> {
     }
 
     fn mounts(&self) -> Mounts<'_> {
-        Mounts { api: self.api, user: &self.actor }
-    }
-
-    async fn is_in_own_drive(&self) -> Result<bool> {
-        let Some(At::Path(path)) = self.at()? else { return Ok(true) };
-        Ok(matches!(self.mounts().resolve(&path).await?, Spot::Own))
+        Mounts { api: self.api, user: self.user }
     }
 
     async fn find(&self, number: &str) -> Result<Shared> {
@@ -177,14 +188,8 @@ impl Call<'_> {
         links.pop().ok_or_else(gone)
     }
 
-    async fn list(&self) -> Result<Value> {
-        if self.is_set("shared_with_me") {
-            return self.list_received().await;
-        }
-        if !self.is_in_own_drive().await? {
-            return Ok(json!([]));
-        }
-        let (of, folder) = match self.at()? {
+    async fn list(&self, at: Option<At>) -> Result<Value> {
+        let (of, folder) = match at {
             Some(at) if self.is_set("subfiles") => (None, Some(self.api.drive().entry(&self.actor, at).await?.path)),
             of => (of, None),
         };
@@ -210,11 +215,7 @@ impl Call<'_> {
         ))
     }
 
-    async fn create(&self) -> Result<Value> {
-        let at = self.at()?.ok_or_else(|| DriveError::invalid("`path` is missing"))?;
-        if !self.is_in_own_drive().await? {
-            return Err(forbidden("only its owner can share this"));
-        }
+    async fn create(&self, at: At) -> Result<Value> {
         match self.field("shareType").and_then(|kind| kind.parse().ok()) {
             Some(BY_LINK) => {}
             Some(kind @ (WITH_USER | WITH_TEAM)) => return self.add_member(at, kind == WITH_TEAM).await,
@@ -283,7 +284,7 @@ impl Call<'_> {
             "stime": link.created_ms / 1000,
             "expiration": link.expires_ms.map(day),
             "token": shared.token.as_ref().map(|token| token.expose()),
-            "url": url(shared, &self.origin),
+            "url": url(shared, self.origin),
             "share_with": password,
             "password": password,
         });
@@ -292,24 +293,26 @@ impl Call<'_> {
 
     /// Adds the fields that all types of shares have.
     fn with_entry(&self, mut share: Value, entry: &Entry) -> Value {
-        let owner = &self.actor.principal.name;
+        // `uid_owner` is who shares. Clients let only that user change the share.
+        let (user, owner) = (&self.user.principal.name, &self.actor.principal.name);
+        let (path, file_id) = (self.home.shown(&entry.path), self.home.file_id(entry));
         let (kind, media_type) = match entry.record.is_folder() {
             true => ("folder", "httpd/unix-directory"),
             false => ("file", file_metadata::media_type(None, &entry.path)),
         };
         let common = json!({
-            "uid_owner": owner,
-            "displayname_owner": owner,
+            "uid_owner": user,
+            "displayname_owner": user,
             "uid_file_owner": owner,
             "displayname_file_owner": owner,
             "can_edit": true,
             "can_delete": true,
-            "path": entry.path,
-            "file_target": entry.path,
+            "path": path,
+            "file_target": path,
             "item_type": kind,
             "mimetype": media_type,
-            "item_source": entry.record.id.0,
-            "file_source": entry.record.id.0,
+            "item_source": file_id,
+            "file_source": file_id,
             "label": "",
             "note": "",
             "hide_download": 0,

@@ -23,9 +23,12 @@ use crate::error::{DriveError, Result};
 /// Clients expect a list of each kind, though only the first two have entries here.
 const SHAREE_KINDS: [&str; 8] = ["users", "groups", "remotes", "remote_groups", "emails", "circles", "rooms", "lookup"];
 
-/// Apps keep it in 32 bits with a sign.
-fn number_of(entry: EntryId, user: UserId) -> u32 {
-    let digest = Sha256::digest(format!("{} {}", entry.0, user.0));
+/// Apps keep it in 32 bits with a sign. The ids of entries repeat from drive to drive, so a space counts, too.
+fn number_of(home: &Home, entry: EntryId, user: UserId) -> u32 {
+    let digest = Sha256::digest(match home {
+        Home::Shared(mount) => format!("{} {} {}", entry.0, user.0, mount.shared.root.owner.0),
+        Home::Own | Home::Index => format!("{} {}", entry.0, user.0),
+    });
     u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]) >> 1
 }
 
@@ -33,7 +36,7 @@ impl Call<'_> {
     /// Returns `None` if the number is not that of a member. It may be that of a link.
     pub(super) async fn find_member(&self, number: &str) -> Result<Option<(Entry, FolderMember)>> {
         let mut all = self.api.drive().all_members(&self.actor).await?;
-        all.retain(|(entry, user)| number.parse() == Ok(number_of(*entry, *user)));
+        all.retain(|(entry, user)| number.parse() == Ok(number_of(&self.home, *entry, *user)));
         let Some(&(entry, user)) = all.first() else { return Ok(None) };
         if all.len() > 1 || self.find(number).await.is_ok() {
             return Err(DriveError::conflict("conflict", "two shares have this number: use the web page"));
@@ -69,7 +72,11 @@ impl Call<'_> {
         if let Some(name) = MISSING_SETTINGS.iter().chain(&["expireDate", "password"]).find(|name| self.is_set(name)) {
             return Err(not_implemented(&format!("shares with users and groups have no setting `{name}`")));
         }
-        let role = self.member_role(entry)?.unwrap_or(role);
+        let role = match (self.member_role(entry)?, role) {
+            // Managers are shown with the permissions of editors, which clients send back.
+            (Some(MemberRole::Editor), MemberRole::Manager) | (None, _) => role,
+            (Some(asked), _) => asked,
+        };
         let (shares, at) = (self.api.shares(), At::Entry(entry.record.id));
         let member = match is_team {
             true => shares.set_team(&self.actor, at, user, role).await?,
@@ -119,7 +126,7 @@ impl Call<'_> {
             },
             _ => self.mounts().all().await?,
         };
-        let user = &self.actor.principal;
+        let user = &self.user.principal;
         let teams: BTreeSet<UserId> =
             mounts.iter().filter_map(|mount| mount.shared.actor.member.as_ref()?.team).collect();
         let teams = self.api.shares().team_names(teams).await?;
@@ -148,7 +155,7 @@ impl Call<'_> {
         };
         let kind = if *is_team { WITH_TEAM } else { WITH_USER };
         let share = json!({
-            "id": number_of(entry.record.id, *id).to_string(),
+            "id": number_of(&self.home, entry.record.id, *id).to_string(),
             "share_type": kind,
             "permissions": permissions,
             "stime": member.since_ms / 1000,
@@ -166,7 +173,7 @@ impl Call<'_> {
         let (typed, shares) = (self.field("search").unwrap_or("").trim(), self.api.shares());
         let (users, teams) = match self.api.suggests_users() {
             _ if typed.is_empty() || self.field("page").is_some_and(|page| page != "1") => (Vec::new(), Vec::new()),
-            true => (shares.suggest(&self.actor, typed).await?, shares.suggest_teams(typed).await?),
+            true => (shares.suggest(self.user, typed).await?, shares.suggest_teams(typed).await?),
             false => {
                 let mut teams = shares.suggest_teams(typed).await?;
                 teams.retain(|name| name == typed);

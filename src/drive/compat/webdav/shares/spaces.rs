@@ -1,0 +1,60 @@
+//! Which drive a call of Nextcloud's API for shares is about: the user's own, or a team space that they manage.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use onggi_cluster::metadata::tree::MemberRole;
+use onggi_cluster::metadata::tree::command::At;
+
+use crate::compat::webdav::mounts::{Home, Mount, Spot};
+use crate::compat::webdav::shares::Call;
+use crate::error::{DriveError, Result};
+
+impl Call<'_> {
+    /// Returns the call in the drive that `path` leads to, and the entry there. `None`: the user may not share it.
+    pub(super) async fn follow_path(&self) -> Result<Option<(Self, Option<At>)>> {
+        let Some(At::Path(path)) = self.at()? else { return Ok(Some((self.clone(), None))) };
+        let spot = self.mounts().resolve(&path).await?;
+        Ok(match spot {
+            Spot::Own => Some((self.clone(), Some(At::Path(path)))),
+            Spot::Shared(mount, inside) if mount.is_managed() => {
+                Some((self.in_space(mount).await?, Some(At::Path(inside))))
+            }
+            Spot::Shared(..) | Spot::Index(_) | Spot::Nowhere => None,
+        })
+    }
+
+    /// Returns the call in the drive that has a share of this number, or else in the user's own.
+    pub(super) async fn follow_number(&self, number: &str) -> Result<Self> {
+        let (mounts, mut found) = (self.mounts().all().await?, Vec::new());
+        for mount in mounts {
+            if mount.is_managed() {
+                let call = self.in_space(mount).await?;
+                if call.has_share(number).await? {
+                    found.push(call);
+                }
+            }
+        }
+        let Some(call) = found.pop() else { return Ok(self.clone()) };
+        if !found.is_empty() || self.has_share(number).await? {
+            return Err(DriveError::conflict("conflict", "two shares have this number: use the web page"));
+        }
+        Ok(call)
+    }
+
+    async fn in_space(&self, mount: Arc<Mount>) -> Result<Self> {
+        let actor = self.api.drive().as_owner(mount.shared.actor.clone(), MemberRole::Manager).await?;
+        Ok(Self { actor, home: Home::Shared(mount), ..*self })
+    }
+
+    async fn has_share(&self, number: &str) -> Result<bool> {
+        if self.find_member(number).await?.is_some() {
+            return Ok(true);
+        }
+        match self.find(number).await {
+            Ok(_) => Ok(true),
+            Err(error) if error.status == StatusCode::NOT_FOUND => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+}
