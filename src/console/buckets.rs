@@ -213,6 +213,9 @@ impl Sent {
 #[derive(Serialize, ToSchema)]
 pub struct Buckets {
     buckets: Vec<BucketJson>,
+    /// The names of the buckets of the user's team spaces. Left out if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    of_spaces: Vec<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -262,7 +265,10 @@ impl From<BucketSummary> for BucketJson {
 )]
 pub async fn list(State(api): State<BucketApi>, user: PageUser) -> Result<Json<Buckets>> {
     let summaries = api.services().buckets.summaries(&user.principal).await?;
-    Ok(Json(Buckets { buckets: summaries.into_iter().map(BucketJson::from).collect() }))
+    let of_spaces = Box::pin(api.services().shares.buckets_of_spaces(&user.principal)).await?;
+    let mut of_spaces: Vec<String> = of_spaces.into_iter().map(|bucket| bucket.name).collect();
+    of_spaces.sort();
+    Ok(Json(Buckets { buckets: summaries.into_iter().map(BucketJson::from).collect(), of_spaces }))
 }
 
 /// Get the growth of the user's buckets

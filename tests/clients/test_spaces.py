@@ -131,6 +131,15 @@ def test_roles_in_s3(server, people):
     assert [one["author"] for one in post(people[0], "/files/list_revisions", root, path="/a").json()["entries"]] == ["ed", "mia"]
     assert (vic.get_object(**key)["Body"].read(), ed.get_object(**old)["Body"].read()) == (b"new", b"old")
     assert [is_listed(client) for client in (ed, vic, eve)] == [True, True, False]
+    page = browser(people[2].user)
+    page.post(f"{server.web}/console/session", json={"user": "vic", "password": PASSWORD}).raise_for_status()
+
+    def is_on_vics_page():
+        listed = page.get(f"{server.web}/account/buckets").json()
+        assert bucket not in [one["name"] for one in listed["buckets"]]
+        return bucket in listed.get("of_spaces", [])
+
+    assert is_on_vics_page()
     made = admin(server, "key", "create", "mia", "--bucket", "other")
     limited = replace(server.endpoint, access_key=made["access_key"], secret_key=made["secret_key"]).boto3()
     refused = [(eve.get_object, key), (vic.put_object, key), (vic.delete_object, key), (vic.get_object, old), (ed.delete_object, old)]
@@ -147,6 +156,7 @@ def test_roles_in_s3(server, people):
 
     admin(server, "team", "remove", "lab", "ed")
     admin(server, "space", "remove", "lab", "vic")
+    assert not is_on_vics_page()
     for client, person in [(ed, people[1]), (vic, people[2])]:
         assert (code_of(client.get_object, **key), is_listed(client)) == ("AccessDenied", False)
         assert (post(person, "/files/list", root).status_code, person.status("GET", at("lab", "/a"))) == (404, 404)

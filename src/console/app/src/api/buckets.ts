@@ -61,7 +61,9 @@ const at = (bucket: string, rest = '') => `/account/buckets/${encodeURIComponent
 const post = <T>(bucket: string, operation: string, body: unknown, signal?: AbortSignal) =>
   call<T>('POST', at(bucket, `/${operation}`), body, signal)
 
-export const buckets = async () => (await call<{ buckets: Bucket[] }>('GET', '/account/buckets')).buckets
+/** The user's own buckets, and the names of those of their team spaces. */
+export const allBuckets = () => call<{ buckets: Bucket[]; of_spaces?: string[] }>('GET', '/account/buckets')
+export const buckets = async () => (await allBuckets()).buckets
 export const createBucket = (bucket: { name: string; versioning: boolean; object_lock: boolean }) => call('POST', '/account/buckets', bucket)
 export const deleteBucket = (name: string, withObjects: boolean) => call('DELETE', at(name, withObjects ? '?with_objects=true' : ''))
 

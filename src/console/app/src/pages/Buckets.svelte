@@ -1,4 +1,4 @@
-<!-- The buckets of the user, those of others that they have opened, and a form for a new one. -->
+<!-- The buckets of the user, those of their team spaces and of others that they have opened, and a form for a new one. -->
 <script lang="ts">
   import { untrack } from 'svelte'
   import { usage } from '../api/account'
@@ -25,6 +25,7 @@
   /** From this number on, there is a field to find one. */
   const MANY = 12
   let buckets = $state.raw<api.Bucket[] | null>(null)
+  let ofSpaces = $state.raw<string[]>([])
   let error = $state.raw<unknown>(null)
   let filter = $state('')
   let adding = $state(false)
@@ -41,7 +42,9 @@
   async function load() {
     error = null
     try {
-      buckets = await api.buckets()
+      const all = await api.allBuckets()
+      buckets = all.buckets
+      ofSpaces = all.of_spaces ?? []
     } catch (reason) {
       error = reason
     }
@@ -50,7 +53,8 @@
   $effect(() => input?.focus())
 
   function remember(place: string) {
-    if (!buckets?.some(({ name }) => name === parsePlace(place).name)) keepOpened(user, [place, ...ofOthers])
+    const { name } = parsePlace(place)
+    if (!ofSpaces.includes(name) && !buckets?.some((own) => own.name === name)) keepOpened(user, [place, ...ofOthers])
   }
 
   async function create(event: SubmitEvent) {
@@ -94,9 +98,12 @@
         {/each}
       </ul>
     </Card>
-    {#if ofOthers.length > 0}
+    {#if ofSpaces.length + ofOthers.length > 0}
       <Card title={t('buckets_of_others')}>
         <ul>
+          {#each ofSpaces as name (name)}
+            <Row {name} address={bucketAddress(name)} note="" />
+          {/each}
           {#each ofOthers as place (place)}
             <Row name={place.slice(0, -1)} address={parsePlace(place).address} note="">
               <IconButton icon="close" label={t('bucket_forget', { name: place.slice(0, -1) })} onclick={() => (ofOthers = keepOpened(user, ofOthers.filter((other) => other !== place)))} />
