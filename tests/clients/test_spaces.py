@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import subprocess
 from dataclasses import replace
 from urllib.parse import unquote
@@ -11,6 +12,7 @@ import pytest
 
 from drive_user import PASSWORD, administer, s3_of
 from server import Server
+from test_drive_nextcloud import SyncClient
 from test_drive_webdav import Dav, browser
 from test_iam import code_of
 from test_replication import wait_until
@@ -248,3 +250,19 @@ def test_managers_share_with_nextclouds_apps(server, people):
     assert [visit(eve, link), eve.status("GET", file), eve.status("GET", at("print", "/a.txt"))] == [404, 404, 200]
     admin(server, "space", "add", "print", "mia", "--role", "editor")
     assert call(mia, "DELETE", f"/{other['id']}") == 404
+
+
+def test_deleting_the_top_folder_keeps_the_member_and_the_files(server, people, tmp_path):
+    ed, ida, folder = people[1], Dav(server, "ida"), tmp_path / "synced"
+    found(server, people, "attic")
+    admin(server, "space", "add", "attic", "ida", "--role", "manager")
+    assert [ida.status("PUT", path, b"kept") for path in ("/own", at("attic", "/old"))] == [201, 201]
+    assert [person.status("DELETE", at("attic", "")) for person in (ida, *people)] == [403, 403, 403, 403, 404]
+    client, local = SyncClient("nextcloudcmd", ida, tmp_path), folder / "Shared with me" / "attic"
+    folder.mkdir()
+    client.sync(folder)
+    shutil.rmtree(local)
+    assert "DELETE" in client.sync(folder)
+    assert ed.status("PUT", at("attic", "/new"), b"added") == 201
+    client.sync(folder)
+    assert sorted(path.name for path in local.iterdir()) == ["new", "old"]

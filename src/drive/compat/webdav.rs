@@ -1,7 +1,7 @@
 //! WebDAV (RFC 4918) on the drive, with the additions that Nextcloud's clients need (docs/files/clients.md).
 //! Owns: the addresses, who gets in, and the form of errors.
 //! Invariant: 404 means that the entry does not exist, and a listing is whole or breaks off: sync clients delete what
-//! they do not find.
+//! they do not find. The one exception is their own DELETE of a team space (`entries`).
 
 mod below;
 mod chunks;

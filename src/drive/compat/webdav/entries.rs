@@ -82,9 +82,12 @@ pub async fn make_folder(asked: &Asked<'_>, path: TreePath, body: Body) -> Resul
     }
 }
 
-/// Deleting a share leaves it, as in Nextcloud, unless that is a step of saving a shared file.
+/// Deleting a share leaves it, as in Nextcloud, unless that is a step of saving a shared file. A team space stays.
 pub async fn delete(asked: &Asked<'_>, path: TreePath) -> Result<Response> {
     if let Some(mount) = asked.mount.as_ref().filter(|mount| mount.is_top(&path)) {
+        if mount.is_space() {
+            return Err(space_stays(asked));
+        }
         asked.check_tags(Some(&mount.shared.top))?;
         let (user, shared) = (asked.mounts.user, &mount.shared);
         if mount.kind == MountKind::Hidden {
@@ -107,6 +110,14 @@ pub async fn delete(asked: &Asked<'_>, path: TreePath) -> Result<Response> {
     trash(asked, &entry, asked.names_a_state()).await?;
     vacated(asked, &path).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// After any refusal but 404, the sync clients of Nextcloud and ownCloud remember the deletion, and carry it out file by
+/// file once the space changes. After 404 they forget the folder, and download it again.
+fn space_stays(asked: &Asked<'_>) -> DriveError {
+    let message = "a team space cannot be deleted or left here: to stop syncing it, exclude it in your client";
+    let is_sync_client = asked.header("user-agent").is_some_and(|agent| agent.contains("mirall"));
+    if is_sync_client { DriveError::not_found(message) } else { forbidden(message) }
 }
 
 /// Ends what belonged to a path that was deleted or moved away.
