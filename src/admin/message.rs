@@ -82,7 +82,7 @@ pub struct ConfirmedClock {
     pub time_ms: u64,
 }
 
-/// Moves a user's files to another user's drive, then deletes the user.
+/// Moves a user's files to the drive of another user or a team space, then deletes the user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct HandOver {

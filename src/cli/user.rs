@@ -71,7 +71,7 @@ pub enum UserCommand {
         /// Also delete the user's drive and buckets with all of their contents
         #[arg(long)]
         with_files: bool,
-        /// Copy the files of the user's drive to a folder in this other user's drive first
+        /// Copy the files of the user's drive to a folder of this other user or team space first
         #[arg(long, value_name = "USER", conflicts_with = "with_files")]
         give_files_to: Option<String>,
     },

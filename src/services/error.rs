@@ -111,7 +111,7 @@ pub enum Error {
          (`onggi admin bucket delete`)"
     )]
     BucketInTheWay(String),
-    #[error("files can only be handed over to another user who is enabled")]
+    #[error("files can only be handed over to another user who is enabled, or to a team space")]
     NoHeir,
     #[error("no user has exactly this name: if you mean `{0}`, type it that way to delete the user or hand over files")]
     InexactUserName(String),

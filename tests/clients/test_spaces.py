@@ -204,7 +204,9 @@ def test_folders_are_given_and_files_outlive_people(server, people, tmp_path):
     (tmp_path / "works" / "b.txt").write_text("by leo")
     drive("--in", "works", "sync", str(tmp_path / "works"), "--once")
     assert (tmp_path / "works" / "plans" / "a.txt").read_text() == "plan"
-    admin(server, "user", "delete", "leo", "--with-files")
+    leo.drive.put("/notes.txt", b"left behind")
+    admin(server, "user", "delete", "leo", "--give-files-to", "works")
+    assert vic.ask("GET", at("works", "/Files of leo/notes.txt")).content == b"left behind"
     assert leo.status("GET", at("works", "/b.txt")) == 401
 
     admin(server, "space", "add", "works", "vic", "--role", "manager")

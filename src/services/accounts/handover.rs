@@ -120,7 +120,7 @@ impl HandoverService {
     }
 
     async fn begin(&self, user: UserRecord, to: &str) -> Result<watch::Receiver<Handover>> {
-        let to = self.identity.user_by_exact_name(to).await?;
+        let to = self.identity.owner_by_exact_name(to).await?;
         if user.id == UserId::ROOT {
             return Err(Error::Refused(Refusal::RootUser));
         }

@@ -174,6 +174,16 @@ impl IdentityService {
         if user.name == name { Ok(user) } else { Err(Error::InexactUserName(user.name)) }
     }
 
+    /// Like `user_by_exact_name`, but also finds a team space.
+    pub async fn owner_by_exact_name(&self, name: &str) -> Result<UserRecord> {
+        let exact = name.to_owned();
+        let owner = self.metadata.read_system(move |view| account::query::user_by_name(view, &exact)).await?;
+        match owner {
+            Some(owner) => Ok(owner),
+            None => self.user_by_exact_name(name).await,
+        }
+    }
+
     /// Takes the name as people type it.
     pub async fn user_by_name(&self, name: &str) -> Result<UserRecord> {
         let name = name.to_owned();

@@ -139,7 +139,7 @@ test('the files of somebody who goes are named, and go to somebody else', async 
   await page.click('dialog >> text=Delete user')
   await page.waitForSelector('dialog >> li:has-text("1 file, 10 B")')
   await page.click('dialog >> text=Copy the files to another user first')
-  await page.fill('dialog >> label:has-text("User who receives the files") + input', 'ana')
+  await page.fill('dialog >> label:has-text("User or team space that receives the files") + input', 'ana')
   await root.checkAccessibility('the end of a user')
   await page.screenshot({ path: join(pictures, 'the end of a user.png') })
   await page.click('dialog >> button:text-is("Copy the files, then delete fay")')

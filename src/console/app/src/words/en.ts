@@ -555,7 +555,7 @@ export const en = {
   user_what_becomes: 'What do you want to do with it?',
   user_files_go: 'Delete everything permanently',
   user_files_given: 'Copy the files to another user first',
-  user_heir: 'User who receives the files',
+  user_heir: 'User or team space that receives the files',
   user_given_note: 'Earlier versions of files, the trash, links and shared folders are deleted in both cases.',
   user_buckets_stay: 'Only the files in a drive can be copied to another user. To copy them, delete the other buckets first.',
   user_give_and_delete: 'Copy the files, then delete {name}',
