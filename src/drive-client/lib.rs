@@ -94,7 +94,8 @@ enum SignedIn {
     /// Give a folder to another user, with its history, links and members
     Give {
         path: String,
-        /// The new owner: a team space, or a user, who must accept unless you are an admin
+        /// The new owner: a team space, or a user, who must accept unless you are an admin. If you are only an editor
+        /// of the space, the links and members end
         #[arg(long, value_name = "USER")]
         to: String,
     },

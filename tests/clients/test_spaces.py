@@ -268,3 +268,20 @@ def test_deleting_the_top_folder_keeps_the_member_and_the_files(server, people, 
     assert ed.status("PUT", at("attic", "/new"), b"added") == 201
     client.sync(folder)
     assert sorted(path.name for path in local.iterdir()) == ["new", "old"]
+
+
+def test_only_a_manager_brings_links_and_members_into_a_space(server, people):
+    mia, ed, vic, eve = people
+    root, links = found(server, people, "depot"), []
+    for person in (ed, mia):
+        folder = f"/of-{person.user.name}"
+        person.drive.put(f"{folder}/a.txt", b"a")
+        person.share(folder, eve, "viewer")
+        links.append(post(person, "/links/create", path=f"{folder}/a.txt").json())
+        post(person, "/transfers/create", path=folder, user="depot").raise_for_status()
+    for person in (ed, mia):
+        wait_until("the transfer", lambda person=person: post(person, "/transfers/list").json()["transfers"][-1]["state"] == "done")
+    files = [at("depot", f"/of-{name}/a.txt") for name in ("ed", "mia")]
+    assert [person.status("GET", file) for person in (vic, eve) for file in files] == [200, 200, 404, 200]
+    assert [visit(eve, link) for link in links] == [404, 200]
+    assert [one["url"] for one in post(mia, "/links/list", root).json()["links"]] == [links[1]["url"]]

@@ -166,6 +166,23 @@ impl TransferService {
         }
     }
 
+    /// Returns whether links and members go along. In a space, only those who may share there bring them.
+    async fn keeps_shares(&self, giver: UserId, to: &Principal) -> Result<bool> {
+        let owner = to.user;
+        let read = self.drive.metadata.read_system(move |view| {
+            let is_admin = account::query::user(view, giver)?.is_some_and(|giver| giver.admin);
+            Ok(is_admin || !account::space::is_space(view, owner)?)
+        });
+        if read.await? {
+            return Ok(true);
+        }
+        match self.drive.check_role(to, giver, MemberRole::Manager).await {
+            Ok(()) => Ok(true),
+            Err(Error::Refused(Refusal::NotAMember | Refusal::RoleForbids)) => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
     pub async fn decline(&self, who: &Principal, id: u64) -> Result<Transfer> {
         let offer = self.offer_to(who, id).await?;
         self.answer(who, "decline a folder", offer, TransferState::Ended(TransferEnd::Declined)).await

@@ -240,11 +240,12 @@ impl TransferService {
             }
         }
         self.check_arrivals(&mirror.from).await?;
+        let keeps_shares = self.keeps_shares(job.giver, &mirror.to.actor.principal).await?;
         self.set_state(job, TransferState::Switching).await?;
         mirror.from.step(TransferStep::Seal).await?;
         let sealed = Instant::now();
         let arrival = loop {
-            match Box::pin(self.complete(mirror, since, bytes_max)).await {
+            match Box::pin(self.complete(mirror, since, bytes_max, keeps_shares)).await {
                 Ok(Some(arrival)) => break arrival,
                 Ok(None) => return Ok(false),
                 Err(error) if end_of(&error).is_none() && sealed.elapsed() < SEALED_RETRY_TIME => {
@@ -260,15 +261,23 @@ impl TransferService {
     }
 
     /// Copies the rest of the sealed folder. Returns the step that links the copy, or `None` if the folder is too large.
-    async fn complete(&self, mirror: &Mirror, since: Option<u64>, bytes_max: u64) -> Result<Option<TransferStep>> {
+    async fn complete(
+        &self,
+        mirror: &Mirror,
+        since: Option<u64>,
+        bytes_max: u64,
+        keeps_shares: bool,
+    ) -> Result<Option<TransferStep>> {
         let (_, totals) = mirror.from.contents(mirror.folder).await?;
         if bytes_with_history(totals) > bytes_max {
             return Ok(None);
         }
         self.check_arrivals(&mirror.from).await?;
         mirror.pass(since).await?;
-        mirror.attach().await?;
+        mirror.attach(keeps_shares).await?;
+        // Links that end are read, too: the source cannot delete more of them than can arrive.
         let links = mirror.links().await?;
+        let links = if keeps_shares { links } else { Vec::new() };
         Ok(Some(TransferStep::Arrive { copy: mirror.copy, totals, links }))
     }
 

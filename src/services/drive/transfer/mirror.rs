@@ -198,7 +198,7 @@ impl Mirror {
     }
 
     /// Copies the attachments of all entries. The source must be sealed, and the copy equal to it.
-    pub async fn attach(&self) -> Result<()> {
+    pub async fn attach(&self, with_members: bool) -> Result<()> {
         let (folder, mut from) = (self.folder, Vec::<u8>::new());
         loop {
             let page = self.from.read(move |view, tree| {
@@ -212,7 +212,10 @@ impl Mirror {
             let mut attachments = self.locate(inside).await?;
             // An owner is no member of their own folder.
             let owner = self.to.user();
-            attachments.retain(|(_, attached)| !matches!(attached, Attachment::Member { user, .. } if *user == owner));
+            attachments.retain(|(_, attached)| match attached {
+                Attachment::Member { user, .. } => with_members && *user != owner,
+                Attachment::Properties(_) | Attachment::Comment(_) => true,
+            });
             let mut notes = Vec::new();
             for (entry, attached) in &attachments {
                 if let Attachment::Member { user, .. } = attached {

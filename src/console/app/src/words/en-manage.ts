@@ -81,7 +81,7 @@ export const manage = {
   server_edit_bucket: 'Edit the bucket {name}',
 
   give_title: 'Give “{name}” to somebody',
-  give_text: 'The new owner gets the folder with all its versions, links and members, and it goes to your trash. A person must accept it first, unless you are an admin; a team space gets it at once.',
+  give_text: 'The new owner gets the folder with all its versions, links and members, and it goes to your trash. A person must accept it first, unless you are an admin; a team space gets it at once. If you are only an editor of the space, the links and members end.',
   give_user: 'New owner',
   give_submit: 'Give',
   transfer_offer: '{from} wants to give you “{name}”. It takes {size} of your storage.',
