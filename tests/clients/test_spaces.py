@@ -285,3 +285,21 @@ def test_only_a_manager_brings_links_and_members_into_a_space(server, people):
     assert [person.status("GET", file) for person in (vic, eve) for file in files] == [200, 200, 404, 200]
     assert [visit(eve, link) for link in links] == [404, 200]
     assert [one["url"] for one in post(mia, "/links/list", root).json()["links"]] == [links[1]["url"]]
+
+
+def test_a_removed_manager_keeps_only_links_that_others_can_revoke(server, people):
+    mia, vic, eve = people[0], people[2], people[3]
+    root, file = found(server, people, "vault"), at("vault", "/open/a.txt")
+    admin(server, "space", "add", "vault", "vic", "--role", "manager")
+    assert [mia.status("MKCOL", at("vault", "/open")), mia.status("PUT", file, b"a")] == [201, 201]
+    assert post(mia, "/members/set", root, path="/open", user="mia").status_code == 400
+    for name in ("mia", "eve"):
+        post(vic, "/members/set", root, path="/open", user=name).raise_for_status()
+    link = post(mia, "/links/create", root, path="/open/a.txt").json()
+
+    assert [post(vic, "/members/remove", root, path="", user=name).status_code for name in ("mia", "eve")] == [200, 404]
+    assert [mia.status("GET", file), eve.status("GET", file), visit(mia, link)] == [404, 200, 200]
+    assert [post(mia, route, root, id=link["id"]).status_code for route in ("/links/update", "/links/revoke")] == [404, 404]
+    assert [one["url"] for one in post(vic, "/links/list", root).json()["links"]] == [link["url"]]
+    post(vic, "/links/revoke", root, id=link["id"]).raise_for_status()
+    assert visit(mia, link) == 404

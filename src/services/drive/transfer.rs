@@ -149,7 +149,7 @@ impl TransferService {
         self.answer(&who.principal, "accept a folder", offer, TransferState::Copying).await
     }
 
-    /// An offer out of a space holds only while its giver manages the space.
+    /// An offer or a transfer out of a space holds only while its giver manages the space.
     async fn check_giver(&self, offer: &TransferRecord) -> Result<()> {
         let (giver, from) = (offer.giver, offer.from);
         if giver == from {

@@ -64,7 +64,8 @@ impl ShareService {
         if !entry.is_folder() {
             self.metadata.require_level(Level(2)).await?;
         }
-        if member.id == owner {
+        // A manager may change their own role, but a share with themselves could outlast it.
+        if member.id == owner || (member.id == actor.user() && folder != EntryId::ROOT) {
             return Err(ShareError::Invalid("you cannot share with yourself"));
         }
         self.check_shareable(actor, folder, role).await?;
@@ -103,10 +104,33 @@ impl ShareService {
         Ok(each.iter().map(|users| users.iter().filter(|user| existing.contains_key(*user)).count()).collect())
     }
 
+    /// Who is removed from a whole team space also loses what is shared with them inside it.
     pub async fn remove_member(&self, actor: &Actor, at: At, user: &str) -> Result<()> {
         let (folder, member) = futures::try_join!(self.entry_id(actor, at), self.user(user))?;
+        if folder == EntryId::ROOT {
+            // First, so that an interrupted removal can be repeated.
+            Box::pin(self.remove_inside(actor, member.id)).await?;
+        }
         self.drive.remove_member(actor, folder, member.id).await?;
         audit(actor, "remove a member", &member.name, folder);
+        Ok(())
+    }
+
+    /// Ends the user's own shares below the root, if they are a member of the root.
+    async fn remove_inside(&self, actor: &Actor, user: UserId) -> Result<()> {
+        if self.drive.members(actor, EntryId::ROOT).await?.iter().all(|(member, _)| *member != user) {
+            return Ok(());
+        }
+        for ((owner, folder), notes) in self.notes(user).await? {
+            let is_own = notes.iter().any(|note| note.team.is_none());
+            if is_own && owner == actor.principal.user && folder != EntryId::ROOT {
+                match self.drive.remove_member(actor, folder, user).await {
+                    // A note outlasts its share.
+                    Err(Error::Refused(Refusal::NotAMember)) => {}
+                    removed => removed?,
+                }
+            }
+        }
         Ok(())
     }
 

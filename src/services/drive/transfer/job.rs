@@ -240,6 +240,11 @@ impl TransferService {
             }
         }
         self.check_arrivals(&mirror.from).await?;
+        match self.check_giver(job).await {
+            // It ends like the transfer of a deleted user.
+            Err(Error::Refused(Refusal::StaleTransfer)) => return Err(Error::Refused(Refusal::NoSuchUser)),
+            checked => checked?,
+        }
         let keeps_shares = self.keeps_shares(job.giver, &mirror.to.actor.principal).await?;
         self.set_state(job, TransferState::Switching).await?;
         mirror.from.step(TransferStep::Seal).await?;

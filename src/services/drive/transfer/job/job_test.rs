@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use onggi_cluster::membership::Membership;
 use onggi_cluster::metadata::secret_box::MasterKey;
-use onggi_cluster::metadata::tree::LinkRole;
 use onggi_cluster::metadata::tree::command::At;
+use onggi_cluster::metadata::tree::{LinkRole, MemberRole};
 use onggi_cluster::{Cluster, ClusterOptions};
 use onggi_storage_engine::env::simulated_disk::{Fuse, SimulatedDisk};
 use onggi_storage_engine::env::{Environment, SystemClock, SystemRandom};
@@ -17,6 +17,7 @@ use crate::accounts::identity::NewUser;
 use crate::drive::actor::Actor;
 use crate::drive::bucket_names;
 use crate::drive::name::tree_path;
+use crate::drive::transfer::actor_of;
 use crate::{BucketName, KeyPair, Services};
 
 const DONE: TransferState = TransferState::Ended(TransferEnd::Done);
@@ -98,6 +99,21 @@ async fn links_outlive_a_giver_who_is_deleted_before_they_are_forwarded() {
     office.services.identity.delete_user(job.from, true).await.unwrap();
     assert_eq!(office.finish(job.id).await.state, DONE);
     assert_eq!(office.holder().await, Some(job.to));
+}
+
+#[tokio::test]
+async fn a_folder_stays_in_a_space_whose_manager_is_removed_during_the_transfer() {
+    let office = Box::pin(Office::start()).await;
+    let (services, whole) = (&office.services, At::Entry(EntryId::ROOT));
+    services.shares.create_space("lab", None).await.unwrap();
+    let space = actor_of(services.shares.space_by_name("lab").await.unwrap().unwrap());
+    services.drive.create_folder(&space, tree_path("/plans").unwrap(), false).await.unwrap();
+    services.shares.set_member(&space, whole.clone(), "ana", MemberRole::Manager).await.unwrap();
+    let plans = At::Path(tree_path("/plans").unwrap());
+    let job = services.transfers.give(&office.people[0].principal, &space, plans.clone(), "ana").await.unwrap().record;
+    services.shares.remove_member(&space, whole, "ana").await.unwrap();
+    assert_eq!(office.finish(job.id).await.state, GONE);
+    assert!(services.drive.entry(&space, plans).await.is_ok());
 }
 
 #[tokio::test]
