@@ -58,8 +58,8 @@ pub struct Transfers {
 /// Give a folder to another user, with its history, links and members
 ///
 /// The user gets an offer, unless the caller is an admin. The folder then appears whole in their drive, and goes to the
-/// caller's trash. Links and members end if a team space gets the folder from somebody who is neither its manager nor an
-/// admin. An app password is not sufficient.
+/// caller's trash. Links and members end if a team space gets the folder from somebody who is neither its manager nor
+/// an admin. An app password is not sufficient.
 #[utoipa::path(
     post, path = "/transfers/create", tag = "transfers", operation_id = "create_transfer", params(SpaceRoot),
     request_body = CreateTransfer,

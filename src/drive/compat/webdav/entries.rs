@@ -112,8 +112,8 @@ pub async fn delete(asked: &Asked<'_>, path: TreePath) -> Result<Response> {
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-/// After any refusal but 404, the sync clients of Nextcloud and ownCloud remember the deletion, and carry it out file by
-/// file once the space changes. After 404 they forget the folder, and download it again.
+/// After any refusal but 404, the sync clients of Nextcloud and ownCloud remember the deletion, and carry it out file
+/// by file once the space changes. After 404 they forget the folder, and download it again.
 fn space_stays(asked: &Asked<'_>) -> DriveError {
     let message = "a team space cannot be deleted or left here: to stop syncing it, exclude it in your client";
     let is_sync_client = asked.header("user-agent").is_some_and(|agent| agent.contains("mirall"));
