@@ -6,6 +6,7 @@ use totp_rs::{Builder, Secret};
 /// RFC 4226 §4 recommends 160 bits.
 pub const SECRET_BYTES: usize = 20;
 pub const DIGITS: usize = 6;
+pub const STEP_MS: u64 = 30_000;
 
 /// Returns the time step whose code this is. The steps before and after the current one count, too.
 pub fn step_of(secret: &[u8], code: &str, unix_ms: u64) -> Option<u64> {

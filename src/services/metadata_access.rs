@@ -76,6 +76,11 @@ impl MetadataAccess {
         self.client.now_ms()
     }
 
+    /// Returns the latest time that it may be. It is after `now_ms` only while a clock is in doubt.
+    pub fn latest_ms(&self) -> u64 {
+        self.client.clock().range().latest_ms
+    }
+
     /// Fails if some node has an older release. Required for changes that older releases do not know.
     pub async fn require_level(&self, level: Level) -> Result<()> {
         match self.client.reaches(level).await {

@@ -7,6 +7,7 @@ mod seals;
 
 use std::time::Duration;
 
+use onggi_cluster::clock::FAR_OFF_MS;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::factor::{self, FactorChange, FactorsRecord, StoredPasskey};
 use onggi_cluster::metadata::account::{self, TokenHash, UserRecord, person};
@@ -24,6 +25,9 @@ use crate::{Error, Secret, fresh};
 
 pub use changes::{BegunChange, ChangedFactors, FactorAction, FactorRequest};
 pub(super) use seals::Seals;
+
+/// How far apart the clocks of two machines that serve clients can be.
+const CLOCKS_DIFFER_MS: u64 = 2 * FAR_OFF_MS;
 
 /// What a client sends beside the password.
 #[derive(Clone, Debug, Default)]
@@ -195,7 +199,7 @@ impl AccountService {
         let Some(app) = &record.authenticator else { return Ok(None) };
         let now_ms = fresh::unix_ms();
         // `apply` decides this. Asking here keeps a flood of guesses out of the log.
-        let retry_after = Duration::from_millis(app.wait_ms(now_ms));
+        let retry_after = Duration::from_millis(app.wait_ms(self.metadata.now_ms()));
         if !retry_after.is_zero() {
             return Err(AccountError::TooManyAttempts { retry_after });
         }
@@ -205,7 +209,9 @@ impl AccountService {
             )
         })?;
         let step = totp::step_of(&secret, &code, now_ms);
-        Ok(Some(FactorChange::UseCode { user, revision: record.revision, step }))
+        // The latest time does not follow a clock that jumps back, so such a jump lets no code work twice.
+        let step_max = (self.metadata.latest_ms().max(now_ms) + CLOCKS_DIFFER_MS) / totp::STEP_MS;
+        Ok(Some(FactorChange::UseCode { user, revision: record.revision, step, step_max }))
     }
 
     async fn commit_factors(&self, change: FactorChange) -> Result<Outcome> {

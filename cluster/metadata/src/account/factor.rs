@@ -21,6 +21,8 @@ const PASSKEYS_MAX: usize = 20;
 /// Wrong codes of an app: ten, then one an hour. Three codes in a million are right at any time.
 const WRONG_CODES_BURST: u64 = 10;
 const WRONG_CODE_REFILL_MS: u64 = 60 * 60 * 1000;
+/// A budget that needs longer to refill was dated by a wrong clock. One refill is for the difference between clocks.
+const DEBT_MAX_MS: u64 = (WRONG_CODES_BURST + 1) * WRONG_CODE_REFILL_MS;
 
 #[derive(Clone, Debug, Default, PartialEq, Field, Record)]
 #[record("factors record")]
@@ -76,9 +78,10 @@ pub enum FactorChange {
     /// raises `sign_ins` by one. `recovery_codes` replace the old ones, unless there are none.
     #[tag(0)]
     EditFactors { user: UserId, sign_ins: u64, revision: u64, edit: FactorEdit, recovery_codes: Vec<TokenHash> },
-    /// `step` is `None` for a wrong code. Without a budget, right and wrong ones are refused alike.
+    /// `step` is `None` for a wrong code. Without a budget, right and wrong ones are refused alike. No clock that
+    /// can be right has passed `step_max`, so a used step beyond it bars no code.
     #[tag(1)]
-    UseCode { user: UserId, revision: u64, step: Option<u64> },
+    UseCode { user: UserId, revision: u64, step: Option<u64>, step_max: u64 },
     #[tag(2)]
     UseRecoveryCode { user: UserId, hash: TokenHash },
     #[tag(3)]
@@ -116,7 +119,13 @@ impl FactorsRecord {
 impl AuthenticatorApp {
     /// Returns how long no code is accepted, because too many were wrong.
     pub fn wait_ms(&self, now_ms: u64) -> u64 {
-        self.forgiven_ms.saturating_sub(now_ms + (WRONG_CODES_BURST - 1) * WRONG_CODE_REFILL_MS)
+        self.debt_ms(now_ms).saturating_sub((WRONG_CODES_BURST - 1) * WRONG_CODE_REFILL_MS)
+    }
+
+    /// Returns how long it takes until the budget is full again.
+    fn debt_ms(&self, now_ms: u64) -> u64 {
+        let debt_ms = self.forgiven_ms.saturating_sub(now_ms);
+        if debt_ms > DEBT_MAX_MS { 0 } else { debt_ms }
     }
 }
 
@@ -148,7 +157,7 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &FactorChange) -> Decision<O
             }
             store(draft, *user, &after, !before.has_factor() && after.has_factor())
         }
-        FactorChange::UseCode { user, revision, step } => use_code(draft, *user, *revision, *step),
+        FactorChange::UseCode { user, revision, step, step_max } => use_code(draft, *user, *revision, *step, *step_max),
         FactorChange::UseRecoveryCode { user, hash } => {
             let mut own = factors(draft.view(), *user)?;
             let Some(at) = own.recovery_codes.iter().position(|known| known == hash) else {
@@ -216,7 +225,7 @@ fn store(draft: &mut Draft<'_>, user: UserId, own: &FactorsRecord, ends_sign_ins
 }
 
 /// A right code does not refill the budget, or each sign-in of the user would give somebody else more guesses.
-fn use_code(draft: &mut Draft<'_>, user: UserId, revision: u64, step: Option<u64>) -> Decision<Outcome> {
+fn use_code(draft: &mut Draft<'_>, user: UserId, revision: u64, step: Option<u64>, step_max: u64) -> Decision<Outcome> {
     let mut own = factors(draft.view(), user)?;
     let is_current = own.revision == revision;
     let app = own.authenticator.as_mut().filter(|_| is_current).ok_or(Refusal::StaleFactors)?;
@@ -225,12 +234,12 @@ fn use_code(draft: &mut Draft<'_>, user: UserId, revision: u64, step: Option<u64
         return Err(Refusal::TooManyCodes { wait_ms }.into());
     }
     let outcome = match step {
-        Some(step) if step > app.used_step => {
+        Some(step) if step > app.used_step || app.used_step > step_max => {
             app.used_step = step;
             Outcome::Done
         }
         _ => {
-            app.forgiven_ms = app.forgiven_ms.max(draft.time_ms) + WRONG_CODE_REFILL_MS;
+            app.forgiven_ms = draft.time_ms + app.debt_ms(draft.time_ms) + WRONG_CODE_REFILL_MS;
             Outcome::WrongFactor
         }
     };
@@ -291,7 +300,22 @@ mod tests {
     }
 
     fn code(group: &mut TestGroup, step: Option<u64>) -> Outcome {
-        commit(group, FactorChange::UseCode { user: ANN, revision: 1, step })
+        commit(group, FactorChange::UseCode { user: ANN, revision: 1, step, step_max: 100 })
+    }
+
+    #[test]
+    fn a_clock_that_was_ahead_locks_nobody_out() {
+        let (mut group, ahead_ms) = (group(), 1000 * WRONG_CODE_REFILL_MS);
+        group.time_ms += ahead_ms;
+        assert_eq!(code(&mut group, Some(101)), Outcome::Done);
+        assert_eq!(code(&mut group, None), Outcome::WrongFactor);
+        group.time_ms -= ahead_ms;
+        assert_eq!(code(&mut group, Some(7)), Outcome::Done);
+        for _ in 0..WRONG_CODES_BURST {
+            assert_eq!(code(&mut group, Some(7)), Outcome::WrongFactor);
+        }
+        group.time_ms -= WRONG_CODE_REFILL_MS / 4;
+        assert!(matches!(code(&mut group, Some(8)), Outcome::Refused(Refusal::TooManyCodes { .. })));
     }
 
     #[test]

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use onggi_cluster::metadata::master_keys::MasterKeys;
 use onggi_cluster::metadata::secret_box::SecretBox;
 
+use super::CLOCKS_DIFFER_MS;
 use crate::accounts::{AccountError, AccountService, Result};
 use crate::{Error, Secret, fresh};
 
@@ -43,7 +44,7 @@ impl Seals {
     pub fn redeem(&self, name: &str, issued: &[u8]) -> Option<Vec<u8>> {
         let dated = self.carried.open(name, issued).ok()?;
         let (expires_ms, content) = dated.split_first_chunk::<8>()?;
-        (fresh::unix_ms() < u64::from_be_bytes(*expires_ms)).then(|| content.to_vec())
+        is_live(u64::from_be_bytes(*expires_ms), fresh::unix_ms()).then(|| content.to_vec())
     }
 
     pub fn issue_text(&self, name: &str, content: &[u8]) -> Result<String> {
@@ -55,6 +56,11 @@ impl Seals {
     }
 }
 
+/// What a clock that was ahead has dated must not live until that date.
+fn is_live(expires_ms: u64, now_ms: u64) -> bool {
+    (1..=CARRIED_LIFE_MS + CLOCKS_DIFFER_MS).contains(&expires_ms.saturating_sub(now_ms))
+}
+
 impl AccountService {
     /// For a form that must send the password again with the second factor, and must not contain it.
     pub fn seal_password(&self, password: &Secret) -> Result<String> {
@@ -63,5 +69,16 @@ impl AccountService {
 
     pub fn open_password(&self, sealed: &str) -> Result<Secret> {
         String::from_utf8(self.seals.redeem_text(PASSWORD, sealed)?).map(Secret::new).map_err(|_| AccountError::Stale)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_live;
+
+    #[test]
+    fn a_ticket_lives_for_minutes_whichever_clock_has_dated_it() {
+        let live = [99, 100, 110, 125, 160].map(|minute: u64| is_live(minute * 60_000, 100 * 60_000));
+        assert_eq!(live, [false, false, true, true, false]);
     }
 }
