@@ -4,7 +4,9 @@ import json
 import os
 import socket
 import subprocess
+import time
 from contextlib import ExitStack
+from email.utils import parsedate_to_datetime
 from pathlib import Path
 
 import boto3
@@ -362,3 +364,26 @@ def test_active_directory(tmp_path, stack):
     assert company.users()["ana"]["enabled"] and "disabled or has expired" in company.refusal("ldap", "check", "ben")
     samba.tool("ldapdelete", f"CN=Anna,CN=Users,{BASE}")
     company.wait_for("ana", enabled=False)
+
+
+def test_a_clock_that_goes_back_revives_no_expired_account(tmp_path, stack, slapd, monkeypatch):
+    library = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
+    if not library:
+        pytest.skip("NOT TESTED: wrong clocks need libfaketime")
+    ana, offset, day = slapd.hire("ana"), tmp_path / "offset", 24 * 60 * 60
+    slapd.change(ana, "add", "objectClass", "shadowAccount")
+    slapd.change(ana, "add", "shadowExpire", int(time.time()) // day - 1)
+    offset.write_text("+0\n")
+    with monkeypatch.context() as patch:
+        faked = {"FAKETIME_TIMESTAMP_FILE": offset, "FAKETIME_DONT_FAKE_MONOTONIC": 1, "FAKETIME_CACHE_DURATION": 1, "NO_FAKE_STAT": 1}
+        for name, value in (faked | {"LD_PRELOAD": library}).items():
+            patch.setenv(name, str(value))
+        company = Company(tmp_path, stack, slapd, servers=slapd.url)
+    (tmp_path / "next").write_text(f"-{3 * day}\n")
+    (tmp_path / "next").replace(offset)
+
+    def is_back():
+        return parsedate_to_datetime(company.call("GET", "/account").headers["Date"]).timestamp() < time.time() - day
+
+    wait_until("the clock is back", is_back)
+    assert company.sign_in("ana").status_code == 403

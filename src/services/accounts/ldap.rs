@@ -126,7 +126,8 @@ impl LdapService {
 
     async fn profile(&self, connection: &mut Connection, person: Person) -> onggi_ldap::Result<Profile> {
         let said_ms = fresh::unix_ms();
-        if person.is_locked(self.metadata.now_ms()) {
+        // The earliest time lags for a day after downtime, and follows a clock that was reset.
+        if person.is_locked(self.metadata.latest_ms()) {
             return Ok(Profile { person, groups: Vec::new(), teams: Vec::new(), verdict: Verdict::Locked, said_ms });
         }
         let groups = connection.groups(&person).await?;

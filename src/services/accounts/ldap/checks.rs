@@ -130,7 +130,7 @@ impl LdapService {
 
     async fn has_left(&self, connection: &mut Connection, answer: &Answer, are_few: bool) -> onggi_ldap::Result<bool> {
         let Some(profile) = &answer.profile else {
-            return connection.is_gone(answer.record.directory_id().unwrap_or(""), self.metadata.now_ms()).await;
+            return connection.is_gone(answer.record.directory_id().unwrap_or(""), self.metadata.latest_ms()).await;
         };
         if !connection.shows_allowed_groups(are_few).await? {
             return Ok(false);
