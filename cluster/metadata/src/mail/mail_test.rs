@@ -147,6 +147,18 @@ fn links_are_limited_and_the_last_one_lives_from_when_it_is_sent() {
 }
 
 #[test]
+fn a_clock_that_was_ahead_holds_back_no_mail_and_prolongs_no_link() {
+    let mut group = group();
+    group.time_ms += 1000 * HOUR_MS;
+    assert_eq!(forget(&mut group, 1), Outcome::Done);
+    group.time_ms -= 1000 * HOUR_MS;
+    assert_eq!(query::backlog(&group.records, group.time_ms, 9).unwrap().due, [(ANN, MailKind::Password)]);
+    assert!(!opens(&mut group, 1));
+    assert_eq!(forget(&mut group, 2), Outcome::Done);
+    assert!(opens(&mut group, 2));
+}
+
+#[test]
 fn a_flood_is_a_few_mails_and_crowds_nobody_out() {
     let (mut group, mut sent) = (group(), 0);
     for _ in 0..100 {

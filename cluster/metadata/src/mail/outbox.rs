@@ -11,6 +11,9 @@ use crate::mail::{
 const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
 
+/// No budget takes so long to refill, and no mail waits so long. A time further ahead is from a wrong clock.
+pub(super) const AHEAD_MAX_MS: u64 = 3 * HOUR_MS;
+
 /// Events that one mail names, and of those, events that one person has caused.
 const NOTES_MAX: usize = 50;
 const NOTES_BY_ONE_MAX: usize = 10;
@@ -32,20 +35,25 @@ pub(super) fn spend(draft: &mut Draft<'_>, to: UserId, kind: MailKind) -> Decisi
     let refill_ms = if kind.is_link() { 30 * MINUTE_MS } else { 10 * MINUTE_MS };
     let key = SystemSpace.mail_budget(to, kind.number());
     let budget: MailBudgetRecord = draft.get(&key)?.unwrap_or_default();
-    let full_at_ms = budget.full_at_ms.max(draft.time_ms) + refill_ms;
+    let is_misdated = budget.full_at_ms > draft.time_ms + AHEAD_MAX_MS;
+    let full_at_ms = if is_misdated { draft.time_ms } else { budget.full_at_ms.max(draft.time_ms) } + refill_ms;
     draft.put(key, &MailBudgetRecord { full_at_ms });
     let burst = if kind == MailKind::Alarms { BURST_OF_ALARMS } else { BURST };
     Ok(full_at_ms.saturating_sub(draft.time_ms + burst * refill_ms))
 }
 
-/// Stores the link with its whole life before it.
-pub(super) fn start_life(draft: &mut Draft<'_>, user: UserId, kind: MailKind, link: MailLinkRecord) {
+pub(super) fn life_ms(kind: MailKind) -> u64 {
     let hours = match kind {
         MailKind::Invitation => 7 * 24,
         MailKind::Address => 24,
         _ => 1,
     };
-    let expires_ms = draft.time_ms + hours * HOUR_MS;
+    hours * HOUR_MS
+}
+
+/// Stores the link with its whole life before it.
+pub(super) fn start_life(draft: &mut Draft<'_>, user: UserId, kind: MailKind, link: MailLinkRecord) {
+    let expires_ms = draft.time_ms + life_ms(kind);
     draft.put(SystemSpace.mail_link(user, kind.number()), &MailLinkRecord { expires_ms, ..link });
 }
 

@@ -9,6 +9,7 @@ use crate::account::{self, TokenHash, UserRecord};
 use crate::error::Result;
 use crate::id::UserId;
 use crate::key::SystemSpace;
+use crate::mail::outbox::{AHEAD_MAX_MS, life_ms};
 use crate::mail::{ContactRecord, MailKind, MailLinkRecord, MailStateRecord, QueuedMailRecord};
 use crate::view::{MetadataView, record};
 
@@ -78,7 +79,9 @@ pub fn usable_link(
     now_ms: u64,
 ) -> Result<Option<(MailKind, MailLinkRecord)>> {
     for kind in MailKind::LINKS {
-        if let Some(link) = mail_link(view, of, kind)?.filter(|link| link.token == *token && now_ms < link.expires_ms) {
+        // With far more than its life left, this clock or the one that dated it is wrong, and its age is unknown.
+        let is_live = |link: &MailLinkRecord| (1..=2 * life_ms(kind)).contains(&link.expires_ms.saturating_sub(now_ms));
+        if let Some(link) = mail_link(view, of, kind)?.filter(|link| link.token == *token && is_live(link)) {
             return Ok(Some((kind, link)));
         }
     }
@@ -115,7 +118,7 @@ pub fn backlog(view: &dyn MetadataView, now_ms: u64, limit: usize) -> Result<Bac
             }
         };
         all.waiting += 1;
-        if mail.due_ms <= now_ms {
+        if mail.due_ms <= now_ms || mail.due_ms - now_ms > AHEAD_MAX_MS {
             due.push((!mail.kind.is_link(), mail.due_ms, mail.to, mail.kind));
         }
         let late_ms = now_ms.saturating_sub(mail.first_due_ms);
