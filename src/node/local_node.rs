@@ -162,7 +162,7 @@ impl StartingNode {
                 own.spawn("checks of the directory", |stop| ldap.run(stop));
             }
             if let Some(search) = node.search.clone() {
-                own.spawn("search indexes", |stop| search.run(node.services.clone(), stop));
+                own.spawn("search indexes", |stop| search.run(node.services.clone(), node.data_dir.clone(), stop));
             }
             own.spawn("mirror", |stop| mirror.run(stop));
             own.spawn("transfers of folders", |stop| node.services.transfers.clone().run(stop));

@@ -52,8 +52,8 @@ pub fn drive(config: &Config, plan: &MemoryPlan) -> DriveOptions {
     let budget = DiskBudget { bytes_max: drive.thumbnail_disk_bytes.0, free_bytes_min };
     let on_disk = OnDisk::new(config.node.data_dir.join("thumbnails"), budget);
     let thumbnails = thumbnails.map(|thumbnails| thumbnails.and_on_disk(on_disk));
-    let (data_dir, cache_bytes) = (config.node.data_dir.clone(), SEARCH_CACHE_BYTES_MAX.min(plan.limit_bytes / 32));
-    let search = SearchOptions { data_dir, free_bytes_min, cache_bytes, jobs: SEARCH_JOBS.min(count), slots };
+    let (data_dirs, cache_bytes) = (config.data_dirs(), SEARCH_CACHE_BYTES_MAX.min(plan.limit_bytes / 32));
+    let search = SearchOptions { data_dirs, free_bytes_min, cache_bytes, jobs: SEARCH_JOBS.min(count), slots };
     DriveOptions {
         thumbnails,
         contents: drive.search_contents.then(|| ContentSearch::new(search)),

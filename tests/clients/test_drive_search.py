@@ -12,7 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from cluster import Cluster
+from cluster import Cluster, Member
 from drive_pair import Drive
 from drive_user import PASSWORD, administer, sign_in, sign_up
 from endpoint import Endpoint
@@ -211,6 +211,24 @@ def test_each_node_finds_what_another_took_and_follows_teams(tmp_path):
         assert hal.call("search_contents", query="celadon")["hits"] == []
     finally:
         cluster.kill()
+
+
+def test_search_outlives_the_first_disk(tmp_path):
+    member = Member(binary(), tmp_path, ("client-tests", "the secret of the client tests"))
+    member.more_data_dirs, member.settings = [tmp_path / "second", tmp_path / "third"], ["cluster.groups=1"]
+    member.start()
+    try:
+        until(lambda: member.admin("status")["safety"]["disks_may_fail"] >= 1)
+        endpoint = Endpoint(f"http://127.0.0.1:{member.s3_port}", *member.keys, ca_file(binary(), member.data_dir))
+        ida = Person(SimpleNamespace(web=f"https://127.0.0.1:{member.web_port}", data_dir=member.data_dir, endpoint=endpoint), "ida")
+        ida.put("/a.txt", b"celadon")
+        assert ida.finds("celadon") == ["/a.txt"] and ida.index.exists()
+        (member.data_dir / "drive.json").unlink()
+        until(lambda: list(tmp_path.glob("second/search/*/*.term")))
+        shutil.rmtree(ida.index)
+        until(lambda: ida.post("/files/search_contents", query="celadon").json().get("hits"))
+    finally:
+        member.kill()
 
 
 def test_it_can_be_turned_off(tmp_path):

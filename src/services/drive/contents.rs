@@ -2,6 +2,7 @@
 //! Owns: what the indexer and the searches of a machine share.
 //! Invariant: the indexes are a cache. They only propose files, and the tree decides who finds them.
 
+mod disks;
 pub mod extractor;
 mod indexer;
 pub mod lookup;
@@ -13,15 +14,16 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use futures::future::{BoxFuture, join, join_all};
+use futures::future::{BoxFuture, join_all, join3};
 use onggi_cluster::ErrorKind;
 use onggi_cluster::id::UserId;
-use onggi_search::index::{Index, Indexes};
+use onggi_search::index::Index;
 use onggi_storage_engine::env::spawn_blocking;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 
+use crate::drive::contents::disks::Disks;
 use crate::drive::contents::extractor::Extractor;
 use crate::drive::contents::schedule::{Lane, Schedule};
 use crate::drive::slots::Slots;
@@ -33,7 +35,8 @@ pub use onggi_search::words::Query;
 const READS_MAX: usize = 4;
 
 pub struct SearchOptions {
-    pub data_dir: PathBuf,
+    /// At least one. The first that is in use has the indexes.
+    pub data_dirs: Vec<PathBuf>,
     /// Nothing is indexed while the disk has less space than this.
     pub free_bytes_min: u64,
     /// For term dictionaries and extracted texts.
@@ -49,15 +52,13 @@ pub struct SearchOptions {
 pub struct ContentSearch(Arc<Shared>);
 
 struct Shared {
-    data_dir: PathBuf,
-    indexes: Arc<Indexes>,
+    disks: Disks,
     extractor: Extractor,
     jobs: usize,
     schedule: Mutex<Schedule>,
     has_work: Notify,
     /// Each disk of the machine has a task for indexing, because any of them may leave. One at a time does it.
     running: tokio::sync::Mutex<()>,
-    lookups: Arc<Semaphore>,
     hit_reads: Semaphore,
     /// Hits that hold a slot or wait for one, so that a page of them does not queue ahead of thumbnails.
     hit_processes: Semaphore,
@@ -66,31 +67,36 @@ struct Shared {
 
 impl ContentSearch {
     pub fn new(options: SearchOptions) -> Self {
-        let SearchOptions { data_dir, free_bytes_min, cache_bytes, jobs, slots } = options;
+        let SearchOptions { data_dirs, free_bytes_min, cache_bytes, jobs, slots } = options;
         Self(Arc::new(Shared {
-            indexes: Arc::new(Indexes::new(data_dir.join("search"), cache_bytes / 4 * 3, free_bytes_min)),
-            data_dir,
+            disks: Disks::new(data_dirs, cache_bytes / 4 * 3, free_bytes_min),
             extractor: Extractor::new(slots.job_bytes, cache_bytes / 4),
             jobs: jobs.get(),
             schedule: Mutex::default(),
             has_work: Notify::new(),
             running: tokio::sync::Mutex::default(),
-            lookups: Arc::new(Semaphore::new(READS_MAX)),
             hit_reads: Semaphore::new(READS_MAX),
             hit_processes: Semaphore::new(slots.count.get()),
             slots,
         }))
     }
 
-    /// Keeps the indexes up to date.
-    pub fn run(self, services: Services, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    /// Keeps the indexes up to date. Each disk runs this while it is in use.
+    pub fn run(self, services: Services, data_dir: PathBuf, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(async move {
+            let _in_use = self.0.disks.begin_use(&data_dir);
             let indexing = async {
                 let _running = self.0.running.lock().await;
-                // The task of another disk may have ended in the middle of turns. The watcher asks for all drives again.
-                *self.0.schedule.lock() = Schedule::default();
-                let workers = join_all((0..self.0.jobs).map(|_| self.work(&services)));
-                join(self.watch(&services), workers).await
+                loop {
+                    let mut changes = self.0.disks.changes();
+                    // Turns may have ended in the middle. The watcher asks for all drives again.
+                    *self.0.schedule.lock() = Schedule::default();
+                    let workers = join_all((0..self.0.jobs).map(|_| self.work(&services)));
+                    tokio::select! {
+                        _ = changes.changed() => {}
+                        _ = join3(self.watch(&services), workers, self.clear_other_disks(&services)) => {}
+                    }
+                }
             };
             tokio::select! {
                 () = stop.cancelled() => {}
@@ -99,13 +105,28 @@ impl ContentSearch {
         })
     }
 
+    /// Removes the indexes that disks had while they stood in for another, so that no words of purged files stay there.
+    async fn clear_other_disks(&self, services: &Services) {
+        let (others, key) = (self.0.disks.others(), key(services));
+        let clear = move || {
+            for disk in others {
+                for drive in disk.indexes.drives() {
+                    if let Err(error) = disk.indexes.of(drive, &key).remove() {
+                        tracing::info!(%error, user = drive, "a search index that is not in use cannot be removed");
+                    }
+                }
+            }
+        };
+        let _ = blocking(clear).await;
+    }
+
     fn ask(&self, owner: UserId, lane: Lane) {
         self.0.schedule.lock().ask(owner, lane);
         self.0.has_work.notify_one();
     }
 
     fn index_of(&self, services: &Services, owner: UserId) -> Index {
-        self.0.indexes.of(owner.0, &key(services))
+        self.0.disks.current().indexes.of(owner.0, &key(services))
     }
 }
 

@@ -79,9 +79,9 @@ impl ContentSearch {
             return Ok(Next::AfterChange);
         };
         let (before, progress) = blocking(move || resume(&of_disk, &state)).await??;
-        let shared = self.0.clone();
+        let disk = self.0.disks.current();
         // Without that file the disk is not mounted, or was replaced by an empty one.
-        if !blocking(move || shared.data_dir.join("drive.json").exists() && shared.indexes.has_space(0)).await? {
+        if !blocking(move || disk.data_dir.join("drive.json").exists() && disk.indexes.has_space(0)).await? {
             return Ok(Next::At(Instant::now() + RETRY_AFTER));
         }
         let mut turn = Turn {

@@ -150,7 +150,7 @@ impl ContentSearch {
     ) -> Result<Found> {
         let (index, query) = (self.index_of(services, owner), query.clone());
         let lookup = async {
-            let permit = self.0.lookups.clone().acquire_owned().await;
+            let permit = self.0.disks.current().lookups.clone().acquire_owned().await;
             let find = move || {
                 let _permit = permit;
                 let mut found = index.find(&query);

@@ -79,7 +79,7 @@ impl ContentSearch {
             drives.extend(of_drives.map(|(name, record)| (record.owner, name)));
         }
         if seen.drives.as_ref() != Some(&drives) {
-            let indexes = self.0.indexes.clone();
+            let indexes = self.0.disks.current().indexes.clone();
             let mut known: Vec<UserId> = blocking(move || indexes.drives()).await?.into_iter().map(UserId).collect();
             known.extend(seen.states.keys().copied());
             // The turn of a drive that is gone removes its index.

@@ -1,0 +1,89 @@
+//! Disks: which data directory of the machine has the indexes.
+//! Invariant: it is the first one in use, so search outlives any disk.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use onggi_search::index::Indexes;
+use tokio::sync::{Semaphore, watch};
+
+use crate::drive::contents::READS_MAX;
+
+pub(super) struct Disk {
+    pub data_dir: PathBuf,
+    pub indexes: Arc<Indexes>,
+    /// Each disk has its own, because one that hangs never returns them.
+    pub lookups: Arc<Semaphore>,
+}
+
+pub(super) struct Disks {
+    /// In the order of the settings, and never empty.
+    all: Vec<Arc<Disk>>,
+    /// For each disk, the nodes that run on it. A new one may start before the old one has ended.
+    nodes: watch::Sender<Vec<usize>>,
+}
+
+/// The disk is in use until this is dropped.
+pub(super) struct InUse<'a> {
+    disks: &'a Disks,
+    at: usize,
+}
+
+impl Disks {
+    pub(super) fn new(data_dirs: Vec<PathBuf>, cache_bytes: u64, free_bytes_min: u64) -> Self {
+        let disk = |given: PathBuf| {
+            let data_dir = std::path::absolute(&given).unwrap_or(given);
+            let indexes = Arc::new(Indexes::new(data_dir.join("search"), cache_bytes, free_bytes_min));
+            Arc::new(Disk { data_dir, indexes, lookups: Arc::new(Semaphore::new(READS_MAX)) })
+        };
+        let nodes = watch::Sender::new(vec![0; data_dirs.len()]);
+        Self { all: data_dirs.into_iter().map(disk).collect(), nodes }
+    }
+
+    /// Takes an absolute path.
+    pub(super) fn begin_use(&self, data_dir: &Path) -> Option<InUse<'_>> {
+        let at = self.all.iter().position(|disk| disk.data_dir == data_dir)?;
+        self.nodes.send_modify(|nodes| nodes[at] += 1);
+        Some(InUse { disks: self, at })
+    }
+
+    pub(super) fn changes(&self) -> watch::Receiver<Vec<usize>> {
+        self.nodes.subscribe()
+    }
+
+    /// Returns the disk that has the indexes.
+    pub(super) fn current(&self) -> Arc<Disk> {
+        let at = self.nodes.borrow().iter().position(|nodes| *nodes > 0);
+        self.all[at.unwrap_or(0)].clone()
+    }
+
+    /// Returns the other disks in use.
+    pub(super) fn others(&self) -> Vec<Arc<Disk>> {
+        let nodes = self.nodes.borrow().clone();
+        self.all.iter().zip(nodes).filter(|(_, nodes)| *nodes > 0).skip(1).map(|(disk, _)| disk.clone()).collect()
+    }
+}
+
+impl Drop for InUse<'_> {
+    fn drop(&mut self) {
+        let at = self.at;
+        self.disks.nodes.send_modify(|nodes| nodes[at] -= 1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_indexes_are_on_the_first_disk_in_use() {
+        let disks = Disks::new(["/a", "/b", "/c"].map(PathBuf::from).to_vec(), 1 << 20, 0);
+        let [_c, a, _b] = ["/c", "/a", "/b"].map(|name| disks.begin_use(Path::new(name)).unwrap());
+        assert_eq!((disks.current().data_dir.to_str(), disks.others().len()), (Some("/a"), 2));
+        let changes = disks.changes();
+        drop(a);
+        assert!(changes.has_changed().unwrap());
+        assert_eq!((disks.current().data_dir.to_str(), disks.others().len()), (Some("/b"), 1));
+        assert_eq!(disks.others()[0].data_dir.to_str(), Some("/c"));
+    }
+}
