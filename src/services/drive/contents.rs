@@ -8,6 +8,7 @@ mod indexer;
 pub mod lookup;
 mod progress;
 mod schedule;
+mod searchers;
 mod watcher;
 
 use std::num::NonZeroUsize;
@@ -26,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 use crate::drive::contents::disks::Disks;
 use crate::drive::contents::extractor::Extractor;
 use crate::drive::contents::schedule::{Lane, Schedule};
+use crate::drive::contents::searchers::Searchers;
 use crate::drive::slots::Slots;
 use crate::{Result, Services};
 
@@ -59,6 +61,7 @@ struct Shared {
     has_work: Notify,
     /// Each disk of the machine has a task for indexing, because any of them may leave. One at a time does it.
     running: tokio::sync::Mutex<()>,
+    searchers: Searchers,
     hit_reads: Semaphore,
     /// Hits that hold a slot or wait for one, so that a page of them does not queue ahead of thumbnails.
     hit_processes: Semaphore,
@@ -75,6 +78,7 @@ impl ContentSearch {
             schedule: Mutex::default(),
             has_work: Notify::new(),
             running: tokio::sync::Mutex::default(),
+            searchers: Searchers::default(),
             hit_reads: Semaphore::new(READS_MAX),
             hit_processes: Semaphore::new(slots.count.get()),
             slots,

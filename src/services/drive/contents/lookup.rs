@@ -105,6 +105,7 @@ impl ContentSearch {
         wanted: Wanted,
     ) -> BoxFuture<'a, ShareResult<Hits>> {
         Box::pin(async move {
+            let _searching = self.0.searchers.begin(actor.user())?;
             let scopes = scopes(services, actor, wanted.folder.clone()).await?;
             let Some(query) = &wanted.query else { return Ok(Hits::default()) };
             let (mut best, mut is_indexing) = (BTreeMap::<Rank, (Actor, Source)>::new(), false);

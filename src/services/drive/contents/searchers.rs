@@ -1,0 +1,57 @@
+//! Searchers: how many searches each person has in progress on the machine.
+//! Invariant: lookups and reads of hits are served in order, so nobody has more than a few searches ahead of another's.
+
+use std::collections::HashMap;
+
+use onggi_cluster::id::UserId;
+use parking_lot::Mutex;
+
+use crate::{Error, Result};
+
+const OF_ONE_MAX: usize = 8;
+
+#[derive(Default)]
+pub(super) struct Searchers(Mutex<HashMap<UserId, usize>>);
+
+/// Counts until it is dropped.
+pub(super) struct Searching<'a> {
+    searchers: &'a Searchers,
+    user: UserId,
+}
+
+impl Searchers {
+    pub(super) fn begin(&self, user: UserId) -> Result<Searching<'_>> {
+        let mut counts = self.0.lock();
+        let count = counts.entry(user).or_default();
+        if *count >= OF_ONE_MAX {
+            return Err(Error::Busy("too many of your searches are in progress: send fewer at once"));
+        }
+        *count += 1;
+        Ok(Searching { searchers: self, user })
+    }
+}
+
+impl Drop for Searching<'_> {
+    fn drop(&mut self) {
+        let mut counts = self.searchers.0.lock();
+        if let Some(count) = counts.remove(&self.user).filter(|count| *count > 1) {
+            counts.insert(self.user, count - 1);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_who_has_many_searches_is_refused() {
+        let (searchers, ann) = (Searchers::default(), UserId(1));
+        let mut running: Vec<_> = (0..OF_ONE_MAX).map(|_| searchers.begin(ann).unwrap()).collect();
+        assert!(searchers.begin(ann).is_err() && searchers.begin(UserId(2)).is_ok());
+        running.pop();
+        assert!(searchers.begin(ann).is_ok());
+        drop(running);
+        assert!(searchers.0.lock().is_empty());
+    }
+}
