@@ -306,7 +306,7 @@ mod tests {
     #[test]
     fn a_clock_that_was_ahead_locks_nobody_out() {
         let (mut group, ahead_ms) = (group(), 1000 * WRONG_CODE_REFILL_MS);
-        group.time_ms += ahead_ms;
+        group.time_ms += 2 * ahead_ms;
         assert_eq!(code(&mut group, Some(101)), Outcome::Done);
         assert_eq!(code(&mut group, None), Outcome::WrongFactor);
         group.time_ms -= ahead_ms;
