@@ -214,8 +214,8 @@ def test_each_node_finds_what_another_took_and_follows_teams(tmp_path):
 
 
 def test_search_outlives_the_first_disk(tmp_path):
-    member = Member(binary(), tmp_path, ("client-tests", "the secret of the client tests"))
-    member.more_data_dirs, member.settings = [tmp_path / "second", tmp_path / "third"], ["cluster.groups=1"]
+    member = Member(binary(), tmp_path, ("client-tests", "secret-of-the-client-tests"))
+    member.more_data_dirs = [tmp_path / "second", tmp_path / "third"]
     member.start()
     try:
         until(lambda: member.admin("status")["safety"]["disks_may_fail"] >= 1)

@@ -6,7 +6,6 @@ import socket
 import subprocess
 import time
 from contextlib import ExitStack
-from email.utils import parsedate_to_datetime
 from pathlib import Path
 
 import boto3
@@ -383,7 +382,8 @@ def test_a_clock_that_goes_back_revives_no_expired_account(tmp_path, stack, slap
     (tmp_path / "next").replace(offset)
 
     def is_back():
-        return parsedate_to_datetime(company.call("GET", "/account").headers["Date"]).timestamp() < time.time() - day
+        company.sign_in("nobody")
+        return time.strftime("\n%Y-%m-%dT", time.gmtime(time.time() - 3 * day)) in company.server.log.read_text()
 
     wait_until("the clock is back", is_back)
     assert company.sign_in("ana").status_code == 403
