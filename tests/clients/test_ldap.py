@@ -377,7 +377,8 @@ def test_a_clock_that_goes_back_revives_no_expired_account(tmp_path, stack, slap
         faked = {"FAKETIME_TIMESTAMP_FILE": offset, "FAKETIME_DONT_FAKE_MONOTONIC": 1, "FAKETIME_CACHE_DURATION": 1, "NO_FAKE_STAT": 1}
         for name, value in (faked | {"LD_PRELOAD": library}).items():
             patch.setenv(name, str(value))
-        company = Company(tmp_path, stack, slapd, servers=slapd.url)
+        # Its certificate is not valid yet at the wrong date.
+        company = Company(tmp_path, stack, slapd, servers=slapd.url, start_tls="false")
     (tmp_path / "next").write_text(f"-{3 * day}\n")
     (tmp_path / "next").replace(offset)
 
