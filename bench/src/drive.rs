@@ -3,6 +3,7 @@
 //! Does not own: connections and signing in (`client`).
 
 mod client;
+pub mod search;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ const LATENCY_MICROSECONDS_MAX: u64 = 600_000_000;
 const PIECE_BYTES: u64 = 16 << 20;
 
 #[derive(clap::Args)]
-pub struct DriveOptions {
+struct Account {
     /// The web listener: https://HOST:PORT
     #[arg(long)]
     endpoint: String,
@@ -38,6 +39,21 @@ pub struct DriveOptions {
     user: String,
     #[arg(long, env = "BENCH_DRIVE_PASSWORD", hide_env_values = true)]
     password: String,
+}
+
+impl Account {
+    /// Returns the endpoint and an access token.
+    async fn sign_in(&self) -> anyhow::Result<(Endpoint, String)> {
+        let endpoint = Endpoint::parse(&keyless(&self.endpoint)?, Some(&self.ca))?;
+        let token = Client::sign_in(&endpoint, &self.user, &self.password).await?;
+        Ok((endpoint, token))
+    }
+}
+
+#[derive(clap::Args)]
+pub struct DriveOptions {
+    #[command(flatten)]
+    account: Account,
     /// Process ID of the server, to measure its CPU time.
     #[arg(long)]
     pid: Option<u32>,
@@ -98,8 +114,7 @@ struct Done {
 }
 
 pub async fn run(options: DriveOptions) -> anyhow::Result<Report> {
-    let endpoint = Endpoint::parse(&keyless(&options.endpoint)?, Some(&options.ca))?;
-    let token = Client::sign_in(&endpoint, &options.user, &options.password).await?;
+    let (endpoint, token) = options.account.sign_in().await?;
     let options = Arc::new(options);
     // Each run uses a folder of its own.
     let folder = format!("/bench-{}", time::OffsetDateTime::now_utc().unix_timestamp());
@@ -195,17 +210,10 @@ impl Run {
         for _ in 0..self.options.batch {
             let path = self.path(folder);
             let body = self.contents(&path, self.options.size)?;
-            let headers = [("content-type", "application/octet-stream"), ("dropbox-api-arg", r#"{"close":true}"#)];
-            let answer = client.ok("POST", "/2/files/upload_session/start", &headers, body).await?;
-            let session: Value = serde_json::from_slice(&answer)?;
-            let cursor = json!({ "session_id": session["session_id"], "offset": self.options.size });
-            entries.push(json!({ "cursor": cursor, "commit": { "path": path } }));
+            entries.push(client.stage(&path, body).await?);
         }
-        let answer = client.call("/2/files/upload_session/finish_batch_v2", &json!({ "entries": entries })).await?;
-        let made = answer["entries"].as_array().context("the answer has no entries")?;
-        let good = made.iter().filter(|entry| entry[".tag"] == "success").count();
-        ensure!(good == self.options.batch, "{good} of {} files were created: {answer}", self.options.batch);
-        Ok((good as u64, begun.elapsed()))
+        client.finish_batch(&entries).await?;
+        Ok((entries.len() as u64, begun.elapsed()))
     }
 
     async fn finish(&self, client: &mut Client, folder: &str) -> anyhow::Result<(u64, Duration)> {

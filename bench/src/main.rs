@@ -46,6 +46,8 @@ enum Command {
     ModelDisk(hard_disks::ModelDiskOptions),
     /// Measure a drive: small files, polls for changes, the end of a large upload.
     Drive(drive::DriveOptions),
+    /// Fill a drive with generated documents, and measure searches in their contents.
+    Search(drive::search::SearchOptions),
     /// Start a cluster on this machine and measure throughput, and what clients see while nodes die and groups split,
     /// move and are repaired.
     Cluster(cluster::ClusterOptions),
@@ -64,6 +66,7 @@ fn main() -> anyhow::Result<()> {
         Command::Calib(options) => calibration::run(&options)?.print(arguments.json),
         Command::S3(options) => runtime()?.block_on(s3::run(&options))?.print(arguments.json),
         Command::Drive(options) => runtime()?.block_on(drive::run(options))?.print(arguments.json),
+        Command::Search(options) => runtime()?.block_on(drive::search::run(&options))?.print(arguments.json),
         Command::Cluster(options) => runtime()?.block_on(cluster::run(&options))?.print(arguments.json),
         Command::LargeBucket(options) => {
             runtime()?.block_on(cluster::large_bucket::run(&options))?.print(arguments.json)

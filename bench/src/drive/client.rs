@@ -85,6 +85,24 @@ impl Client {
         Ok(serde_json::from_slice(&answer)?)
     }
 
+    /// Uploads the contents of a file, and returns its entry for `finish_batch`.
+    pub async fn stage(&mut self, path: &str, body: Bytes) -> anyhow::Result<Value> {
+        let bytes = body.len();
+        let headers = [("content-type", "application/octet-stream"), ("dropbox-api-arg", r#"{"close":true}"#)];
+        let answer = self.ok("POST", "/2/files/upload_session/start", &headers, body).await?;
+        let session: Value = serde_json::from_slice(&answer)?;
+        Ok(json!({ "cursor": { "session_id": session["session_id"], "offset": bytes }, "commit": { "path": path } }))
+    }
+
+    /// Creates the files of all entries with one request.
+    pub async fn finish_batch(&mut self, entries: &[Value]) -> anyhow::Result<()> {
+        let answer = self.call("/2/files/upload_session/finish_batch_v2", &json!({ "entries": entries })).await?;
+        let made = answer["entries"].as_array().context("the answer has no entries")?;
+        let good = made.iter().filter(|entry| entry[".tag"] == "success").count();
+        ensure!(good == entries.len(), "{good} of {} files were created: {answer}", entries.len());
+        Ok(())
+    }
+
     /// Starts an upload session for a file of `bytes` and returns its target.
     pub async fn begin(&mut self, metadata: &Value, bytes: u64) -> anyhow::Result<String> {
         let length = bytes.to_string();
