@@ -41,7 +41,14 @@ pub async fn search(client: &DriveClient, arguments: SearchArguments, json: bool
     let (query, limit) = (arguments.words.join(" "), arguments.limit as usize);
     let (mut hits, mut cursor, mut waits) = (Vec::<Value>::new(), None::<String>, 0);
     let is_indexing = loop {
-        let asked = json!({ "query": query, "path": arguments.path, "limit": limit - hits.len(), "cursor": cursor });
+        let asked = json!({
+            "query": query,
+            "path": arguments.path,
+            "limit": limit - hits.len(),
+            "cursor": cursor,
+            // A terminal cannot add the lines later.
+            "wait_for_context": true,
+        });
         let page: Page = client.call("/files/search_contents", &asked).await?;
         if page.indexing && cursor.is_none() && waits < WAITS_MAX {
             waits += 1;

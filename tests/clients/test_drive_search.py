@@ -113,6 +113,38 @@ def test_formats(server):
     assert ana.finds("glaze") == ["/a.pdf"]
 
 
+def test_an_answer_waits_for_extracted_lines_only_if_asked(server):
+    ida = Person(server, "ida")
+    ida.put("/a.txt", b"plain kiln")
+    ida.put("/a.docx", zipped("word/document.xml", "<w:p><w:t>office kiln</w:t></w:p>"))
+
+    def lines(**asked):
+        return {hit["entry"]["path"]: hit["context"] for hit in ida.page("kiln", **asked)["hits"]}
+
+    both = {"/a.txt": "plain kiln", "/a.docx": "office kiln"}
+    until(lambda: lines() == both)
+    # The extracted text was only in memory.
+    server.restart()
+    until(lambda: lines() == both | {"/a.docx": None})
+    until(lambda: lines(wait_for_context=True) == both)
+    until(lambda: lines() == both)
+
+
+def test_pages_of_many_shares_have_each_hit_once_and_in_order(server):
+    jon, kim = Person(server, "jon"), Person(server, "kim")
+    # More shares than are checked at once, and not in the order of their age.
+    paths = [f"/{number}.txt" for number in range(11)]
+    for path in paths[::2] + paths[1::2]:
+        jon.put(path, b"tenmoku")
+    for path in paths:
+        assert jon.post("/members/set", path=path, user="kim").ok
+    pages = [kim.page("tenmoku", limit=2)]
+    while pages[-1]["has_more"]:
+        pages.append(kim.page("tenmoku", limit=2, cursor=pages[-1]["cursor"]))
+    assert [hit["entry"]["path"] for page in pages for hit in page["hits"]] == jon.finds("tenmoku")
+    assert [len(page["hits"]) for page in pages] == [2, 2, 2, 2, 2, 1]
+
+
 def test_a_zip_bomb_is_cut(server):
     fay = Person(server, "fay")
     fay.put("/bomb.docx", zipped("word/document.xml", b"<w:p><w:t>first</w:t></w:p>" + bytes(33 << 20) + b"<w:t>last</w:t>"))

@@ -39,6 +39,9 @@ pub struct SearchContents {
     limit: Option<usize>,
     /// For the next page of the same search.
     cursor: Option<String>,
+    /// Wait up to 2 s for the lines of PDFs and office files whose text is not in the server's memory.
+    #[serde(default)]
+    wait_for_context: bool,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -56,7 +59,8 @@ pub struct HitJson {
     entry: EntryJson,
     /// The shared folder or file to which the entry's path is relative. `null` in your own drive.
     root: Option<String>,
-    /// The line with the first word, as plain text. `null` if the file could not be read in time.
+    /// The line with the first word, as plain text. `null` if the file was not read: see `wait_for_context`.
+    /// Such a file may have only the parts of a Korean, Chinese or Japanese word.
     context: Option<String>,
 }
 
@@ -85,6 +89,7 @@ pub async fn search_contents(
         fits: Arc::new(condition(asked.kinds, time(asked.modified_from)?, time(asked.modified_before)?)),
         after: asked.cursor.as_deref().map(rank).transpose()?,
         limit: asked.limit.unwrap_or(PAGE_HITS).clamp(1, PAGE_HITS_MAX),
+        waits_for_context: asked.wait_for_context,
     };
     let found = contents.search(api.services(), &actor, wanted).await?;
     let (hits, cursor) = (found.hits.into_iter().map(HitJson::from).collect(), found.next.map(Rank::text));

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, join_all, try_join_all};
 use onggi_base::admission::ticket;
 use onggi_cluster::ErrorKind;
 use onggi_cluster::id::{EntryId, UserId};
@@ -38,6 +38,9 @@ const CHECKED_AT_ONCE: usize = 200;
 const LISTED_AT_ONCE: usize = 1000;
 /// About this many entries are listed in the time that one candidate is checked.
 const LISTED_PER_CHECK: usize = 4;
+/// Of one search. In a cluster, the reads of a scope may each wait for another node.
+const DRIVES_AT_ONCE: usize = 4;
+const SCOPES_AT_ONCE: usize = 8;
 
 /// A further condition, on the name and the record.
 pub type Fits = Arc<dyn Fn(&str, &EntryRecord) -> bool + Send + Sync>;
@@ -50,6 +53,8 @@ pub struct Wanted {
     pub fits: Fits,
     pub after: Option<Rank>,
     pub limit: usize,
+    /// Whether to start processes for the lines of PDFs and office files whose text is not in memory.
+    pub waits_for_context: bool,
 }
 
 #[derive(Default)]
@@ -63,7 +68,7 @@ pub struct Hit {
     /// The person, in the drive or shared folder to which the entry's path belongs.
     pub actor: Actor,
     pub entry: Entry,
-    /// `None` if the file could not be read in time.
+    /// `None` if the file could not be read in time, or was not waited for.
     pub context: Option<String>,
 }
 
@@ -97,6 +102,9 @@ struct Scope {
     top: Entry,
 }
 
+/// The first hits so far: at most a page and one more.
+type Best = BTreeMap<Rank, (Actor, Source)>;
+
 impl ContentSearch {
     pub fn search<'a>(
         &'a self,
@@ -106,29 +114,28 @@ impl ContentSearch {
     ) -> BoxFuture<'a, ShareResult<Hits>> {
         Box::pin(async move {
             let _searching = self.0.searchers.begin(actor.user())?;
-            let scopes = scopes(services, actor, wanted.folder.clone()).await?;
+            let drives = Vec::from_iter(scopes(services, actor, wanted.folder.clone()).await?);
             let Some(query) = &wanted.query else { return Ok(Hits::default()) };
-            let (mut best, mut is_indexing) = (BTreeMap::<Rank, (Actor, Source)>::new(), false);
-            for (owner, scopes) in scopes {
-                let found = self.candidates(services, owner, query, wanted.after).await?;
-                let done_seq = found.cursor.as_deref().and_then(Progress::parse).map_or(0, |it| it.done_seq());
-                for scope in scopes {
-                    if scope.seq() > done_seq {
-                        is_indexing = true;
-                        self.ask(owner, Lane::Searched);
-                    }
-                    let sources = match scope.first_of(&services.drive, &found.documents, &wanted).await {
-                        // The share has just ended.
-                        Err(Error::Refused(Refusal::NotAMember)) => continue,
-                        sources => sources?,
-                    };
-                    for source in sources {
-                        // A file may be in several shares.
-                        best.entry(Rank::of(owner, &source.document())).or_insert((scope.actor.clone(), source));
-                        if best.len() > wanted.limit + 1 {
-                            best.pop_first();
+            let (mut best, mut is_indexing) = (Best::new(), false);
+            for drives in drives.chunks(DRIVES_AT_ONCE) {
+                let mut lookups = Vec::new();
+                for (owner, _) in drives {
+                    lookups.push(self.candidates(services, *owner, query, wanted.after));
+                }
+                let found = try_join_all(lookups).await?;
+                let mut searched = Vec::new();
+                for ((owner, scopes), found) in drives.iter().zip(&found) {
+                    let done_seq = found.cursor.as_deref().and_then(Progress::parse).map_or(0, |it| it.done_seq());
+                    for scope in scopes {
+                        if scope.seq() > done_seq {
+                            is_indexing = true;
+                            self.ask(*owner, Lane::Searched);
                         }
+                        searched.push((scope, found.documents.as_slice()));
                     }
+                }
+                for some in searched.chunks(SCOPES_AT_ONCE) {
+                    keep_best(&services.drive, some, &wanted, &mut best).await?;
                 }
             }
             let mut next = None;
@@ -136,7 +143,8 @@ impl ContentSearch {
                 best.pop_first();
                 next = best.keys().next().copied();
             }
-            let hits = self.with_context(&services.drive, query, best.into_values().rev().collect()).await?;
+            let page: Vec<(Actor, Source)> = best.into_values().rev().collect();
+            let hits = self.with_context(&services.drive, query, page, wanted.waits_for_context).await?;
             Ok(Hits { hits, next, is_indexing })
         })
     }
@@ -166,14 +174,20 @@ impl ContentSearch {
     }
 
     /// Leaves out files whose text turns out not to match.
-    async fn with_context(&self, drive: &DriveService, query: &Query, found: Vec<(Actor, Source)>) -> Result<Vec<Hit>> {
+    async fn with_context(
+        &self,
+        drive: &DriveService,
+        query: &Query,
+        found: Vec<(Actor, Source)>,
+        waits: bool,
+    ) -> Result<Vec<Hit>> {
         if found.is_empty() {
             return Ok(Vec::new());
         }
         let _memory = ticket::reserve(CONTEXT_BYTES).await?;
         let (deadline, mut reading) = (Instant::now() + CONTEXT_TIME_MAX, Vec::new());
         for (_, source) in &found {
-            reading.push(timeout_at(deadline, self.line(drive, query, source)));
+            reading.push(timeout_at(deadline, self.line(drive, query, source, waits)));
         }
         let (lines, mut hits) = (join_all(reading).await, Vec::new());
         for ((actor, source), line) in found.into_iter().zip(lines) {
@@ -187,10 +201,19 @@ impl ContentSearch {
         Ok(hits)
     }
 
-    async fn line(&self, drive: &DriveService, query: &Query, source: &Source) -> Result<Option<String>, BoxError> {
+    async fn line(
+        &self,
+        drive: &DriveService,
+        query: &Query,
+        source: &Source,
+        waits: bool,
+    ) -> Result<Option<String>, BoxError> {
         let (shared, query) = (&self.0, query.clone());
         let cached = shared.extractor.cached(source);
         let needs_process = cached.is_none() && source.format != Format::Plain;
+        if needs_process && !waits {
+            return Err("the text is not in memory".into());
+        }
         let permits = if needs_process { &shared.hit_processes } else { &shared.hit_reads };
         let _permit = permits.acquire().await?;
         let _slot = if needs_process { Some(shared.slots.for_request().await) } else { None };
@@ -200,6 +223,37 @@ impl ContentSearch {
         };
         Ok(blocking(move || query.line_in(&text)).await?)
     }
+}
+
+/// Checks the candidates of some scopes at once. Those behind a full page are skipped, so further shares cost little.
+async fn keep_best(
+    drive: &DriveService,
+    scopes: &[(&Scope, &[Document])],
+    wanted: &Wanted,
+    best: &mut Best,
+) -> Result<()> {
+    let last = if best.len() > wanted.limit { best.keys().next().copied() } else { None };
+    let mut checks = Vec::new();
+    for &(scope, candidates) in scopes {
+        let ahead = candidates.partition_point(|document| Some(scope.rank_of(document)) > last);
+        checks.push(scope.first_of(drive, &candidates[..ahead], wanted));
+    }
+    let checked = join_all(checks).await;
+    for (&(scope, _), sources) in scopes.iter().zip(checked) {
+        let sources = match sources {
+            // The share has just ended.
+            Err(Error::Refused(Refusal::NotAMember)) => continue,
+            sources => sources?,
+        };
+        for source in sources {
+            // A file may be in several shares.
+            best.entry(scope.rank_of(&source.document())).or_insert((scope.actor.clone(), source));
+            if best.len() > wanted.limit + 1 {
+                best.pop_first();
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Returns them by the owner of their drive.
@@ -216,6 +270,10 @@ async fn scopes(services: &Services, actor: &Actor, folder: Option<At>) -> Share
 }
 
 impl Scope {
+    fn rank_of(&self, document: &Document) -> Rank {
+        Rank::of(self.actor.principal.user, document)
+    }
+
     /// Returns its last change.
     fn seq(&self) -> u64 {
         self.top.record.folder().map_or(self.top.record.changed_seq, |folder| folder.subtree_seq)
@@ -280,6 +338,9 @@ impl Scope {
     async fn files(&self, drive: &DriveService) -> Result<HashSet<u64>> {
         let (folder, limit) = (self.top.record.id, LISTED_AT_ONCE);
         let (mut files, mut after) = (HashSet::from([folder.0]), None);
+        if !self.top.record.is_folder() {
+            return Ok(files);
+        }
         loop {
             let walk = Walk { folder, prefix: String::new(), recursive: true, after, unchanged_since: None, limit };
             let page = drive.read_within(&self.actor, move |view, reach| match reach.holds(view, folder)? {

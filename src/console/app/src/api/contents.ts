@@ -13,10 +13,11 @@ interface Answer {
 }
 
 /** Without a folder, it searches all that the user may read. A server on which it is turned off finds nothing. */
-export async function searchContents(folder: string | undefined, conditions: Conditions, signal: AbortSignal) {
+export async function searchContents(folder: string | undefined, conditions: Conditions, waitsForLines: boolean, signal: AbortSignal) {
   const place = folder === undefined ? undefined : placeOf(folder)
   const address = `/files/search_contents${place?.root ? `?root=${place.root}` : ''}`
-  const answer = await call<Answer>('POST', address, { ...conditions, path: place?.inner, limit: HITS_MAX }, signal).catch((error: unknown) => {
+  const asked = { ...conditions, path: place?.inner, limit: HITS_MAX, wait_for_context: waitsForLines }
+  const answer = await call<Answer>('POST', address, asked, signal).catch((error: unknown) => {
     if (error instanceof ApiError && error.status === 501) return undefined
     throw error
   })

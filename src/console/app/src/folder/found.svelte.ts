@@ -51,7 +51,8 @@ export class Found {
   #stale = false
   #asking = false
 
-  constructor(readonly question: (signal: AbortSignal) => Promise<Findings>) {}
+  /** A question may `show` a part of its answer early. */
+  constructor(readonly question: (signal: AbortSignal, show: (early: Findings) => void) => Promise<Findings>) {}
 
   /** Asks now, and after changes of the user's own drive. Returns how to stop for good. */
   follow(): () => void {
@@ -79,16 +80,19 @@ export class Found {
   async #ask(): Promise<void> {
     const { signal } = this.#left
     try {
-      const answer = await this.question(signal)
-      this.entries = answer.entries
-      this.more = answer.more ?? false
-      this.error = answer.error ?? null
-      this.lines = answer.lines ?? {}
-      this.isIndexing = answer.isIndexing ?? false
+      this.#show(await this.question(signal, (early) => this.#show(early)))
       this.#stale ||= this.isIndexing
     } catch (error) {
       if (!signal.aborted) this.error = error
     }
     this.loading = false
+  }
+
+  #show(answer: Findings): void {
+    this.entries = answer.entries
+    this.more = answer.more ?? false
+    this.error = answer.error ?? null
+    this.lines = answer.lines ?? {}
+    this.isIndexing = answer.isIndexing ?? false
   }
 }

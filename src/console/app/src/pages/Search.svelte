@@ -31,13 +31,22 @@
   const contents = $derived.by(() => {
     const asked = sought
     if (!asked.query) return undefined
-    return { found: new Found((signal) => searchContents(asked.isWithin ? asked.folder : undefined, conditionsOf(asked), signal)), words: asked.query }
+    return { found: new Found((signal, show) => findContents(asked, signal, show)), words: asked.query }
   })
   const narrow = (change: Partial<Sought>) => router.go(searchAddress({ ...sought, ...change }), { replace: true })
   const isEmpty = ({ query, kind, time }: Sought) => !query && !kind && !time
 
   function conditionsOf(asked: Sought): Conditions {
     return { query: asked.query, kinds: kinds.filter((kind) => kind === asked.kind), ...times.find(([name]) => name === asked.time)?.[1] }
+  }
+
+  /** The lines of PDFs and office files may take seconds, so the hits are shown first. */
+  async function findContents(asked: Sought, signal: AbortSignal, show: (early: Findings) => void): Promise<Findings> {
+    const ask = (waitsForLines: boolean) => searchContents(asked.isWithin ? asked.folder : undefined, conditionsOf(asked), waitsForLines, signal)
+    const early = await ask(false)
+    if (early.entries.every(({ id }) => id in early.lines)) return early
+    show(early)
+    return ask(true)
   }
 
   async function find(asked: Sought, signal: AbortSignal): Promise<Findings> {
