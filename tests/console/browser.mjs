@@ -10,7 +10,11 @@ import { join } from 'node:path'
 
 const here = join(import.meta.dirname, 'browser')
 const room = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'onggi-browser')
-const browser = (process.env.PATH ?? '').split(':').flatMap((folder) => ['chromium', 'chromium-browser', 'google-chrome'].map((name) => join(folder, name))).find(existsSync)
+const browser = program('chromium', 'chromium-browser', 'google-chrome')
+// The same engine without Chromium's own windows, each of which takes seconds to open.
+const shell = program('chromium-headless-shell') ?? browser
+// The viewer of PDFs and the handling of passkeys are not part of the engine.
+const IN_WHOLE_BROWSER = ['previews', 'factors']
 
 if (!process.env.ONGGI_BIN || !existsSync(process.env.ONGGI_BIN)) fail('set ONGGI_BIN to the onggi binary (cargo build makes target/debug/onggi)')
 if (!browser) fail('no Chromium: sudo apt-get install -y chromium')
@@ -20,11 +24,25 @@ execFileSync('npm', ['ci', '--ignore-scripts', '--no-audit', '--no-fund'], { cwd
 
 const all = ['files', 'finding', 'previews', 'office', 'looks', 'many', 'rewind', 'uploads', 'people', 'factors', 'sharing', 'teams', 'spaces', 'comments', 'giving', 'buckets', 'operators', 'directory', 'mail', 'access', 'cluster']
 const named = process.argv.slice(2)
-const suites = (named.length > 0 ? named : all).map((name) => join(here, `${name}.test.mjs`))
-const environment = { ...process.env, ONGGI_BROWSER: browser, ONGGI_BROWSER_MODULES: room }
-// Sequentially, because each suite runs a node and a browser.
-const { status } = spawnSync(process.execPath, ['--test', '--test-concurrency=1', '--test-reporter=spec', ...suites], { env: environment, stdio: 'inherit' })
-process.exit(status ?? 1)
+const suites = named.length > 0 ? named : all
+const passed = [
+  run(suites.filter((name) => IN_WHOLE_BROWSER.includes(name)), browser),
+  run(suites.filter((name) => !IN_WHOLE_BROWSER.includes(name)), shell),
+]
+process.exit(passed.every(Boolean) ? 0 : 1)
+
+function run(names, executable) {
+  // Without files, Node would look for tests by itself.
+  if (names.length === 0) return true
+  const files = names.map((name) => join(here, `${name}.test.mjs`))
+  const env = { ...process.env, ONGGI_BROWSER: executable, ONGGI_BROWSER_MODULES: room }
+  // Sequentially, because each suite runs a node and a browser.
+  return spawnSync(process.execPath, ['--test', '--test-concurrency=1', '--test-reporter=spec', ...files], { env, stdio: 'inherit' }).status === 0
+}
+
+function program(...names) {
+  return (process.env.PATH ?? '').split(':').flatMap((folder) => names.map((name) => join(folder, name))).find(existsSync)
+}
 
 function fail(reason) {
   console.error(`browser: ${reason}`)
