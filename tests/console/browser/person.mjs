@@ -112,7 +112,9 @@ export class Person {
 
   /** Checks WCAG 2.2 A and AA, as far as this can be automated. */
   async checkAccessibility(where) {
-    const { violations } = await this.page.evaluate(`${axe};axe.run(document, { resultTypes: ['violations'] })`)
+    const check = `globalThis.axe?.run(document, { resultTypes: ['violations'] })`
+    // Each document gets axe once, because loading it takes longer than most checks.
+    const { violations } = (await this.page.evaluate(check)) ?? (await this.page.evaluate(`${axe};${check}`))
     assert.deepEqual(violations.map(({ id, help, nodes }) => `${where}: ${id}: ${help}: ${nodes[0].html}`), [])
   }
 
