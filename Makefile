@@ -14,7 +14,7 @@ BINARY ?=
 
 SEEDS ?= 400
 
-.PHONY: help run cluster quick build packages release test test-rust test-computing test-others test-beside test-clients test-console test-packages simulate lint doc bench
+.PHONY: help run cluster quick build packages release test test-rust test-computing test-others test-beside test-outside test-clients test-console test-packages simulate lint doc bench
 
 help:
 	@echo "make run     build quickly and start a node on this machine (DATA_DIR=$(DATA_DIR))"
@@ -78,7 +78,11 @@ test-beside:
 	$(if $(BESIDE),sleep 30; chrt --idle 0 $(MAKE) -j1 $(BESIDE))
 
 test-others:
-	@$(MAKE) -j1 --keep-going test-rust test-clients test-console SKIPPED="$(COMPUTING)"
+	@$(MAKE) -j1 --keep-going test-rust test-outside SKIPPED="$(COMPUTING)"
+
+# Neither keeps two cores busy: the browser runs one suite at a time, and clients wait for the server's timers.
+test-outside:
+	@$(MAKE) -j2 --keep-going --output-sync=target test-clients test-console
 
 # `--tests`: all but examples in the documentation. There are none, and rustdoc would read every crate to find that out.
 test-rust:
