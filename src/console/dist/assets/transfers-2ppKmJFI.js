@@ -1,1 +1,0 @@
-import{r as e}from"./errors-Df91LXbF.js";import{t}from"./place-B2XYwv_F.js";var n=(e,n)=>t(`/transfers/create`,e,e=>({path:e,user:n})),r=(t,n)=>e(`POST`,`/transfers/${t}`,{transfer:n}),i=async()=>(await e(`POST`,`/transfers/list`,{})).transfers,a=async()=>(await e(`POST`,`/files/list_copies`,{})).copies;export{i,a as n,n as r,r as t};
