@@ -8,7 +8,9 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, join_all, ready};
 use onggi_storage_engine::StorageEngine;
 use onggi_storage_engine::format::Level;
-use tokio::time::sleep;
+use onggi_storage_engine::log_store::LogStore;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use crate::client::placement::PlacementView;
 use crate::clock::checkpoint::CheckpointFile;
@@ -19,6 +21,7 @@ use crate::format_level::FormatLevel;
 use crate::id::{HostId, NodeId};
 use crate::metadata::field::{Field, Record};
 use crate::metadata::membership::NodeState;
+use crate::metadata::membership::disk_kind::DiskKind;
 use crate::peer::{Caller, Handlers, Method, Payload, Peers};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -41,6 +44,7 @@ struct TimeAnswer {
 pub(crate) struct ClockSync {
     clock: ClusterClock,
     file: CheckpointFile,
+    log: LogStore,
     node: NodeId,
     peers: Peers,
     placement: PlacementView,
@@ -61,7 +65,7 @@ impl ClockSync {
         if let Some(checkpoint) = file.load().await {
             clock.with(|shared, now| shared.estimate.resume(checkpoint, now));
         }
-        Self { clock, file, node, peers, placement, level }
+        Self { clock, file, log: engine.log_store().clone(), node, peers, placement, level }
     }
 
     pub fn handlers(&self, handlers: Handlers) -> Handlers {
@@ -80,9 +84,16 @@ impl ClockSync {
         handlers.with(Method::PING, ping).with(Method::CLOCK, answering(|answer| answer.to_bytes()))
     }
 
-    /// Runs until it is dropped. A disk that hangs does not hold up the questions.
-    pub async fn run(self) {
-        tokio::join!(biased; self.keep_asking(), self.keep_saving());
+    /// A disk that hangs holds up neither the questions nor the stop.
+    pub async fn run(self, kind: DiskKind, stop: CancellationToken) {
+        let mut saved = None;
+        let work = async { tokio::join!(biased; self.keep_asking(), self.keep_saving(kind, &mut saved)) };
+        stop.run_until_cancelled(work).await;
+        // Or the next start would take the time that the disk slept for a jump.
+        let now = self.to_save();
+        if saved.is_some_and(|saved| saved.is_old(now)) {
+            let _ = timeout(INTERVAL, self.file.store(now.checkpoint)).await;
+        }
     }
 
     /// One node of a host asks for all of them.
@@ -139,26 +150,69 @@ impl ClockSync {
         })
     }
 
-    async fn keep_saving(&self) {
-        let mut saved: Option<(Checkpoint, i64)> = None;
+    async fn keep_saving(&self, kind: DiskKind, saved: &mut Option<Saved>) {
         loop {
-            let (checkpoint, running_ms) =
-                self.clock.with(|shared, now| (shared.estimate.checkpoint(now), now.running_ms));
-            let is_current = saved.is_some_and(|(saved, saved_ms)| {
-                let passed_ms = running_ms - saved_ms;
-                let jump_ms = |checkpoint: Checkpoint| checkpoint.jump.map(|jump| jump.by_ms);
-                passed_ms < CHECKPOINT_INTERVAL_MS
-                    && (checkpoint.time_ms - saved.time_ms - passed_ms).abs() <= MOVED_MS
-                    && jump_ms(checkpoint) == jump_ms(saved)
-            });
-            if !is_current {
-                match self.file.store(checkpoint).await {
-                    Ok(()) => saved = Some((checkpoint, running_ms)),
+            let now = self.to_save();
+            if saved.is_none_or(|saved| saved.is_outdated(now, kind)) {
+                match self.file.store(now.checkpoint).await {
+                    Ok(()) => *saved = Some(now),
                     // A disk that is full or has failed is reported elsewhere.
                     Err(error) => tracing::debug!(%error, "the time could not be saved; it is tried again"),
                 }
             }
             sleep(INTERVAL).await;
         }
+    }
+
+    fn to_save(&self) -> Saved {
+        let log_rounds = self.log.counters().rounds;
+        let (checkpoint, running_ms) = self.clock.with(|shared, now| (shared.estimate.checkpoint(now), now.running_ms));
+        Saved { checkpoint, running_ms, log_rounds }
+    }
+}
+
+/// A checkpoint, and when it was taken.
+#[derive(Clone, Copy)]
+struct Saved {
+    checkpoint: Checkpoint,
+    running_ms: i64,
+    log_rounds: u64,
+}
+
+impl Saved {
+    fn is_old(self, now: Self) -> bool {
+        now.running_ms - self.running_ms >= CHECKPOINT_INTERVAL_MS
+    }
+
+    /// An idle hard disk keeps an old checkpoint, so that it can sleep. After a crash, that only delays expiry.
+    fn is_outdated(self, now: Self, kind: DiskKind) -> bool {
+        let (before, after) = (self.checkpoint, now.checkpoint);
+        let moved_ms = after.time_ms - before.time_ms - (now.running_ms - self.running_ms);
+        let jump_ms = |checkpoint: Checkpoint| checkpoint.jump.map(|jump| jump.by_ms);
+        let may_sleep = kind == DiskKind::Hdd && now.log_rounds == self.log_rounds && after.jump.is_none();
+        moved_ms.abs() > MOVED_MS || jump_ms(after) != jump_ms(before) || (self.is_old(now) && !may_sleep)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clock::estimate::Jump;
+
+    fn after(minutes: i64, log_rounds: u64, ahead_ms: i64, jump: Option<Jump>) -> Saved {
+        let running_ms = minutes * 60_000;
+        Saved { checkpoint: Checkpoint { time_ms: running_ms + ahead_ms, jump }, running_ms, log_rounds }
+    }
+
+    #[test]
+    fn the_time_alone_wakes_no_idle_hard_disk() {
+        let (saved, jump) = (after(0, 0, 0, None), Some(Jump { by_ms: 5000, waited_ms: 0 }));
+        assert!(!saved.is_outdated(after(6000, 0, 0, None), DiskKind::Hdd));
+        assert!(saved.is_outdated(after(10, 0, 0, None), DiskKind::Ssd));
+        assert!(saved.is_outdated(after(10, 1, 0, None), DiskKind::Hdd));
+        assert!(!saved.is_outdated(after(9, 1, 0, None), DiskKind::Hdd));
+        assert!(saved.is_outdated(after(1, 0, 11_000, None), DiskKind::Hdd));
+        assert!(saved.is_outdated(after(1, 0, 0, jump), DiskKind::Hdd));
+        assert!(after(0, 0, 0, jump).is_outdated(after(10, 0, 0, jump), DiskKind::Hdd), "the wait must add up");
     }
 }

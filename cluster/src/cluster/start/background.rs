@@ -64,7 +64,7 @@ impl Starting {
         } = self;
         let Parts { node, groups, placement, metadata, peers } = parts.clone();
         let ClusterParts { tasks, lifecycle, repair_is_held, .. } = &*cluster.inner;
-        tasks.spawn_resumable("clock", self.clock.run());
+        tasks.spawn("clock", |stop| self.clock.run(options.disk_kind, stop));
         // A cluster without membership records stays as it was founded, so there is nothing to follow.
         if membership.is_some() {
             let follower = PlacementUpdater::new(groups.system().clone(), metadata.clone(), publisher, addresses);
