@@ -303,3 +303,7 @@ def test_a_removed_manager_keeps_only_links_that_others_can_revoke(server, peopl
     assert [one["url"] for one in post(vic, "/links/list", root).json()["links"]] == [link["url"]]
     post(vic, "/links/revoke", root, id=link["id"]).raise_for_status()
     assert visit(mia, link) == 404
+
+    admin(server, "space", "add", "vault", "eve", "--role", "viewer")
+    eve.session.post(server.web + "/shared/leave", json={"root": root}, headers=eve.user.headers, auth=lambda request: request, timeout=60).raise_for_status()
+    assert eve.status("GET", file) == 404, "who leaves first keeps no more than who is removed"

@@ -148,6 +148,11 @@ impl ShareService {
     pub async fn leave(&self, who: &Actor, root: SharedRoot) -> Result<()> {
         let actor = self.actor_without_check(&who.principal, &who.device, root).await?;
         let actor = actor.ok_or(Error::Refused(Refusal::NotAMember))?;
+        if root.folder == EntryId::ROOT {
+            // Or leaving first would keep what a removal ends.
+            let space = Actor { member: None, ..actor.clone() };
+            Box::pin(self.remove_inside(&space, who.principal.user)).await?;
+        }
         match self.drive.remove_member(&actor, root.folder, who.principal.user).await {
             Err(Error::Refused(Refusal::NotAMember)) if self.enter(&who.principal, &who.device, root).await.is_ok() => {
                 return Err(ShareError::Denied("this is shared with a team of yours: only its owner can end that"));
