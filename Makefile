@@ -82,6 +82,7 @@ test-others:
 
 # Neither keeps two cores busy: the browser runs one suite at a time, and clients wait for the server's timers.
 test-outside:
+	@.ci/setup test
 	@$(MAKE) -j2 --keep-going --output-sync=target test-clients test-console
 
 # `--tests`: all but examples in the documentation. There are none, and rustdoc would read every crate to find that out.

@@ -256,7 +256,8 @@ def test_search_outlives_the_first_disk(tmp_path):
         ida.put("/a.txt", b"celadon")
         assert ida.finds("celadon") == ["/a.txt"] and ida.index.exists()
         (member.data_dir / "drive.json").unlink()
-        until(lambda: list(tmp_path.glob("second/search/*/*.term")))
+        # A search wakes the indexer.
+        until(lambda: ida.post("/files/search_contents", query="celadon").ok and list(tmp_path.glob("second/search/*/*.term")))
         shutil.rmtree(ida.index)
         until(lambda: ida.post("/files/search_contents", query="celadon").json().get("hits"))
     finally:

@@ -35,10 +35,18 @@ def test_an_idle_store_stops_writing_to_its_disks(tmp_path):
     disks = [member.data_dir, *member.more_data_dirs]
     member.start()
     try:
+        deadline = time.monotonic() + SECONDS_MAX
+        while member.admin("status")["safety"]["disks_may_fail"] < 1:
+            assert time.monotonic() < deadline, "the disks have not joined"
+            time.sleep(0.5)
         endpoint = Endpoint(f"http://127.0.0.1:{member.s3_port}", *member.keys, ca_file(binary, member.data_dir))
         server = SimpleNamespace(web=f"https://127.0.0.1:{member.web_port}", data_dir=member.data_dir, endpoint=endpoint)
-        Drive(sign_up(binary, server, "ida")).put("/a.txt", b"celadon " * 50_000)
-        deadline, before, since = time.monotonic() + SECONDS_MAX, {}, time.monotonic()
+        ida = Drive(sign_up(binary, server, "ida"))
+        ida.put("/a.txt", b"celadon " * 50_000)
+        while not ida.call("search_contents", query="celadon")["hits"]:
+            assert time.monotonic() < deadline, "the file is not indexed"
+            time.sleep(0.5)
+        before, since = {}, time.monotonic()
         while True:
             now = files_of(disks)
             changed = sorted(str(path) for path, _ in now.items() ^ before.items())
@@ -48,6 +56,6 @@ def test_an_idle_store_stops_writing_to_its_disks(tmp_path):
             elif time.monotonic() - since >= QUIET_SECONDS:
                 break
             time.sleep(0.5)
-        assert any(path.suffix == ".term" for path in before), "the file was not indexed, so work is still to come"
+        assert all(any(path.is_relative_to(disk) for path in before) for disk in disks)
     finally:
         member.kill()
