@@ -1,7 +1,7 @@
-//! Moves a body in mid-upload to another volume, when it cannot become durable without a slow disk.
+//! Moves a body in mid-upload to another volume, when it cannot become durable without a slow or lost disk.
 //! Owns: the body's new ID, and copying the chunks that were sent, in turns with those that the client still sends.
 //! Does not own: when it moves (`replicated_blob`).
-//! Invariants: a body moves once at most. Its first ID is freed, so it must never get that ID again. It is not synced
+//! Invariants: a body is copied once at most. Its first ID is freed, so it must never get that ID again. It is not synced
 //! while it has a backlog.
 
 use std::sync::Arc;
@@ -12,11 +12,12 @@ use tokio::time::Instant;
 
 use crate::data::blob_changes::BlobLayout;
 use crate::data::garbage::FreedQueue;
-use crate::data::replica_map::{Holder, ReplicaSet};
+use crate::data::replica_map::{Holder, ReplicaMap, ReplicaSet};
 use crate::data::write::open_blobs::OpenBlob;
 use crate::data::write::replicated_blob::ReplicatedBlob;
 use crate::data::write::{BlobWriter, Destination, Way, volume_choice};
 use crate::error::{Error, ErrorKind, Result};
+use crate::id::NodeId;
 
 /// How long the copy and the client each keep the other waiting.
 pub(super) const TURN: Duration = Duration::from_millis(250);
@@ -55,9 +56,13 @@ impl BlobWriter {
             let (Some(Way::Replicated(mut old)), Holder::Volume(volume)) = (self.way.take(), to.holder) else {
                 return Err(Error::new(ErrorKind::Internal, "only a body in a volume can move"));
             };
-            let (sent, from) = old.settle(self.blob.id(), self.options.chunk_bytes).await;
             // Encryption depends only on the part of the ID that stays, so the stored bytes remain valid.
-            let second = self.blob.also_as(self.blob.id().moved_to(volume));
+            let moved = self.blob.id().moved_to(volume);
+            if !old.has_sent() {
+                return self.open_way(moved, to);
+            }
+            let (sent, from) = old.settle(self.blob.id(), self.options.chunk_bytes).await;
+            let second = self.blob.also_as(moved);
             // From here on, both IDs are freed if the move fails or is cancelled.
             let first = FirstId { blob: std::mem::replace(&mut self.blob, second), queue: self.abandoned.clone() };
             let (paused_at, paused_with) = (Instant::now(), self.next_chunk);
@@ -104,11 +109,15 @@ impl BlobWriter {
 }
 
 impl Destination {
-    /// Returns another volume, in which a body needs no slow disk.
-    pub(super) fn instead_of_slow(&self, set: &ReplicaSet) -> Option<Arc<ReplicaSet>> {
-        let (map, look) = (self.replicas.borrow().clone(), |node| self.look_for_fast(node));
-        let other = volume_choice::choose(&map, set.data_shards.into(), &look, || self.random.next_u64()).ok()??;
-        (other.holder != set.holder).then_some(other)
+    /// Returns another volume, in which a body needs no slow disk, and if possible none that it has `lost`.
+    pub(super) fn instead_of(&self, set: &ReplicaSet, lost: &[NodeId]) -> Option<Arc<ReplicaSet>> {
+        let map = ReplicaMap::clone(&self.replicas.borrow());
+        let others = map.with_new_blobs_in(|volume| Holder::Volume(volume) != set.holder);
+        let without = |avoided: &[NodeId]| {
+            let look = |node: NodeId| if avoided.contains(&node) { (false, None) } else { self.look_for_fast(node) };
+            volume_choice::choose(&others, set.data_shards.into(), &look, || self.random.next_u64()).ok().flatten()
+        };
+        without(lost).or_else(|| without(&[]))
     }
 }
 

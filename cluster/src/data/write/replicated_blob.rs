@@ -77,7 +77,7 @@ pub struct ReplicatedBlob {
 /// How the wait for the replicas ended.
 pub enum Waited {
     Done,
-    /// The body needs a slow disk here, and should move to this volume.
+    /// The body needs a slow or lost disk here, and should move to this volume.
     Move(Arc<ReplicaSet>),
 }
 
@@ -209,28 +209,34 @@ impl ReplicatedBlob {
         if is_due { self.other_volume() } else { None }
     }
 
-    /// Like `check`, but returns another volume instead of an error if this one has a slow disk. A slow client's body is
-    /// not waiting here when a disk begins to hang, so its append may time out, or the disk be marked failed, before
-    /// `way_out` is asked.
+    /// Like `check`, but returns another volume instead of an error. No disk has to be slow now: the body of a slow client
+    /// is not waiting here during a hang, and may return after the disk has recovered or was marked failed.
     fn check_or_move(&self) -> Result<Option<Arc<ReplicaSet>>> {
         let Err(error) = self.check() else { return Ok(None) };
         let has_slow = self.set.voters.iter().any(|node| self.destination.remote.is_slow(*node));
-        // `settle` needs a layout, which has at least one byte.
-        if !has_slow || !self.may_move || self.broken || self.sent_bytes == 0 {
+        // Disks fill evenly, so the others seldom have space for the body twice.
+        let lacks_only_space = !has_slow && self.quorum.refusal(self.wanted) == Some(ErrorKind::Full);
+        if lacks_only_space || !self.may_move || self.broken {
             return Err(error);
         }
         self.other_volume().map(Some).ok_or(error)
     }
 
     fn other_volume(&self) -> Option<Arc<ReplicaSet>> {
+        let mut kept = self.quorum.synced_on();
+        kept.extend(self.quorum.writing().into_iter().map(|replica| self.parts[replica].member.node));
+        let (sources, lost): (Vec<NodeId>, Vec<NodeId>) =
+            self.set.voters.iter().copied().partition(|node| kept.contains(node));
         // What was sent must be readable without the slow disks.
-        let is_fast = |node: &NodeId| self.set.voters.contains(node) && !self.destination.remote.is_slow(*node);
-        let writing = self.quorum.writing().into_iter().map(|replica| self.parts[replica].member.node);
-        let sources = writing.chain(self.quorum.synced_on()).filter(is_fast).count();
-        if sources < usize::from(self.set.data_shards.max(1)) {
+        let fast = sources.iter().filter(|node| !self.destination.remote.is_slow(**node)).count();
+        if self.has_sent() && fast < usize::from(self.set.data_shards.max(1)) {
             return None;
         }
-        self.destination.instead_of_slow(&self.set)
+        self.destination.instead_of(&self.set, &lost)
+    }
+
+    pub fn has_sent(&self) -> bool {
+        self.sent_bytes > 0
     }
 
     #[cfg(test)]
@@ -244,7 +250,7 @@ impl ReplicatedBlob {
     }
 
     /// Gives up the slow disks, and lets the others sync the chunks that were sent, which makes them readable. Returns
-    /// their layout and their volume.
+    /// their layout and their volume. At least one chunk must have been sent.
     pub async fn settle(&mut self, blob: BlobId, chunk_bytes: u32) -> (BlobLayout, Arc<ReplicaSet>) {
         let layout = BlobLayout { blob, bytes: self.sent_bytes, chunk_bytes };
         let why = Error::new(ErrorKind::Unavailable, "the disk is slow");

@@ -197,15 +197,16 @@ async fn a_slow_replica_is_dropped_and_its_memory_with_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_a_body_has_failed_at_a_disk_that_hangs_the_next_ones_go_elsewhere() {
+async fn after_a_body_has_left_a_disk_that_hangs_the_next_ones_go_elsewhere() {
     let nodes = TestNodes::start(4, 3).await;
     nodes.add_volumes(&[&[2, 4], &[3, 4], &[2, 3]]);
     slow_down(&nodes, 4, Duration::from_secs(3600));
-    let (body, mut failed) = (body(BODY_BYTES, 1), 0);
+    let body = body(BODY_BYTES, 1);
     for _ in 0..20 {
-        failed += usize::from(nodes.node(1).put(&body).await.is_err());
+        let content = nodes.node(1).put(&body).await.expect("is stored");
+        assert_eq!(blob_of(&content).volume(), Some(VolumeId(3)));
     }
-    assert_eq!(failed, 1);
+    assert_eq!(nodes.node(1).data.replication_status().dropped_replicas, 1, "only one has tried the disk");
 
     slow_down(&nodes, 4, Duration::ZERO);
     nodes.add_volumes(&[&[2, 4]]);

@@ -93,6 +93,84 @@ async fn the_body_of_a_slow_client_moves_after_its_append_has_timed_out() {
     }
 }
 
+/// No disk is slow when the client returns: it has recovered, or was marked failed.
+#[tokio::test(start_paused = true)]
+async fn the_body_of_a_slow_client_moves_after_the_hang_is_over() {
+    let chunk_bytes = CHUNK_BYTES as usize;
+    for (first, other, data_shards) in [(&[2, 3][..], &[2, 4][..], 0), (&[3, 2, 1][..], &[1, 2, 4][..], 2)] {
+        for (bytes, recovers) in [(chunk_bytes, true), (3 * chunk_bytes + 1000, true), (2 * chunk_bytes, false)] {
+            let nodes = TestNodes::start(4, 3).await;
+            add_volume(&nodes, 1, first, data_shards);
+            hang(&nodes, SLOW);
+            let body = body(bytes, 1);
+            let mut writer = nodes.node(1).data.client().blob_writer(OWNER, false);
+            writer.push(body.slice(..chunk_bytes)).await.expect("goes on its way");
+            add_volume(&nodes, 2, other, data_shards);
+            add_volume(&nodes, 3, first, data_shards);
+            sleep(Duration::from_secs(15)).await;
+            if recovers {
+                nodes.network.serve(SLOW, nodes.node(SLOW.0).data.handlers(Handlers::new()));
+            } else {
+                nodes.network.stop(SLOW);
+            }
+            writer.push(body.slice(chunk_bytes..)).await.expect("goes on its way");
+            let content = writer.finish().await.expect("is stored");
+            assert_eq!(layout_of(&content).blob.volume(), Some(VolumeId(2)), "the disk may hang again");
+            assert_eq!(freed_volumes(&nodes), [1]);
+            nodes.network.stop(NodeId(2));
+            assert_eq!(nodes.node(1).read(&content, 0..bytes as u64).await.expect("survives a failure"), body);
+        }
+    }
+}
+
+/// Without shards, a body gets its volume at its first bytes. It is encrypted partly before the move, and partly after it.
+#[tokio::test(start_paused = true)]
+async fn a_body_whose_disk_fails_before_its_first_chunk_moves_without_a_copy() {
+    for bytes in [10_001, 20 * CHUNK_BYTES as usize + 1000] {
+        let nodes = TestNodes::start(3, 3).await;
+        add_volume(&nodes, 1, &[2, 3], 0);
+        let (body, key, client) = (body(bytes, 1), DataKey::of_customer(&[7; 32]), nodes.node(1).data.client());
+        let mut writer = client.blob_writer_with(OWNER, key.clone());
+        writer.push(body.slice(..2000)).await.expect("is kept");
+        assert_eq!(writer.blob.id().volume(), Some(VolumeId(1)));
+        add_volume(&nodes, 2, &[1, 2], 0);
+        nodes.network.stop(SLOW);
+        writer.push(body.slice(2000..)).await.expect("goes on its way");
+        let content = writer.finish().await.expect("is stored");
+        let layout = layout_of(&content);
+        assert_eq!(layout.blob.volume(), Some(VolumeId(2)));
+        for holder in [1, 2] {
+            assert_eq!(nodes.node(holder).stored(layout.blob).await.len() as u64, layout.bytes);
+        }
+        let read = client.read_with(Some(&key), &content.content, content.bytes, 0..bytes as u64);
+        let pieces: Vec<Bytes> = read.try_collect().await.expect("is decrypted");
+        assert_eq!(Bytes::from(pieces.concat()), body);
+        assert!(freed_volumes(&nodes).is_empty());
+    }
+}
+
+/// All volumes have the same three disks, one of which has missed the body's start.
+#[tokio::test(start_paused = true)]
+async fn a_body_moves_onto_a_disk_that_it_has_lost_if_no_other_will_do() {
+    let nodes = TestNodes::start(3, 3).await;
+    add_volume(&nodes, 1, &[1, 2, 3], 0);
+    nodes.network.isolate(NodeId(1), [NodeId(2)]);
+    hang(&nodes, SLOW);
+    let body = body(CHUNK_BYTES as usize, 1);
+    let mut writer = nodes.node(1).data.client().blob_writer(OWNER, false);
+    writer.push(body.clone()).await.expect("goes on its way");
+    nodes.network.heal_all();
+    add_volume(&nodes, 2, &[1, 2, 3], 0);
+    // Of equally fit volumes, the one that was added last is chosen.
+    add_volume(&nodes, 1, &[1, 2, 3], 0);
+    nodes.network.set_slow(&[SLOW]);
+    let blob = layout_of(&writer.finish().await.expect("is stored")).blob;
+    assert_eq!(blob.volume(), Some(VolumeId(2)));
+    for holder in [1, 2] {
+        assert_eq!(nodes.node(holder).stored(blob).await, body);
+    }
+}
+
 /// The long body moves before its end is encrypted.
 #[tokio::test(start_paused = true)]
 async fn an_encrypted_body_moves_from_shards_to_copies_and_only_its_first_id_is_freed() {
