@@ -11,6 +11,7 @@ mod damaged_databases;
 mod dice;
 mod failing_disks;
 mod full_disks;
+mod idle;
 mod invariants;
 mod journal;
 mod losses;

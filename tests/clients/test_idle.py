@@ -11,7 +11,9 @@ from drive_user import sign_up
 from endpoint import Endpoint
 from server import ca_file
 
-# Many rounds of the background jobs that look for work every second.
+# The jobs that run every hour or less often by default.
+SETTINGS = ["storage.repair_interval=2s", "storage.sweep_interval=2s", "storage.sweep_grace=5s"]
+# Several rounds of those, and many of the jobs that look for work every second.
 QUIET_SECONDS = 12
 SECONDS_MAX = 180
 
@@ -33,6 +35,7 @@ def test_an_idle_store_stops_writing_to_its_disks(tmp_path):
     member = Member(binary, tmp_path, ("client-tests", "secret-of-the-client-tests"))
     member.more_data_dirs = [tmp_path / "second", tmp_path / "third"]
     disks = [member.data_dir, *member.more_data_dirs]
+    member.settings = [*SETTINGS, f"storage.hdd_dirs={tmp_path}"]
     member.start()
     try:
         deadline = time.monotonic() + SECONDS_MAX
@@ -57,5 +60,6 @@ def test_an_idle_store_stops_writing_to_its_disks(tmp_path):
                 break
             time.sleep(0.5)
         assert all(any(path.is_relative_to(disk) for path in before) for disk in disks)
+        assert member.admin("status")["sweep"]["passes"] > 0
     finally:
         member.kill()

@@ -1,0 +1,72 @@
+//! Clients use a host of two hard disks and an SSD, and then leave it alone.
+//! Invariant: soon nothing is written to the hard disks or synced, until a stop saves the time.
+
+use std::collections::BTreeSet;
+use std::mem::take;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::sleep;
+
+use super::client::Records;
+use super::trouble::Allowed;
+use super::world::World;
+use super::{Scenario, live};
+use crate::id::NodeId;
+use crate::testing;
+
+const SEED: u64 = 5;
+/// With two groups, `node::open` gives these nodes hard disks.
+const HARD_DISKS: [NodeId; 2] = [NodeId(1), NodeId(3)];
+/// Longer than the ten minutes of the clock, the janitor and the tree job. Sweep and repair run every few seconds.
+const QUIET: Duration = Duration::from_secs(11 * 60);
+/// The cleanup after the last request may take all but one of these.
+const PERIODS_MAX: usize = 4;
+
+#[test]
+fn idle_hard_disks_are_left_alone_until_a_stop_saves_the_time() {
+    testing::simulate(SEED, async || {
+        let scenario = Scenario {
+            nodes: 3,
+            groups: 2,
+            is_one_host: true,
+            allowed: Allowed::NOTHING,
+            trouble: Duration::from_secs(3),
+            ..Scenario::of_seed(SEED)
+        };
+        let world = World::found(SEED, scenario).await;
+        live(SEED, scenario, &world, &Records::new()).await;
+        wait_until_quiet(&world).await;
+
+        let checkpoint = || world.nodes()[&HARD_DISKS[0]].fs.content(Path::new("/drive/clock"));
+        let before = checkpoint();
+        for (_, up) in world.up() {
+            up.cluster.stop().await;
+        }
+        assert_ne!(checkpoint(), before, "the stop has not saved the time");
+    });
+}
+
+async fn wait_until_quiet(world: &World) {
+    let steps: Arc<Mutex<BTreeSet<(NodeId, &'static str)>>> = Arc::default();
+    for id in HARD_DISKS {
+        let nodes = world.nodes();
+        for witness in [&nodes[&id].fs.witness, &nodes[&id].database.witness] {
+            let steps = steps.clone();
+            witness.call(move |step| {
+                steps.lock().insert((id, step));
+            });
+        }
+    }
+    for period in 1..=PERIODS_MAX {
+        sleep(QUIET).await;
+        let seen = take(&mut *steps.lock());
+        if seen.is_empty() {
+            assert!(period > 1, "not even the cleanup was noticed");
+            return;
+        }
+        assert!(period < PERIODS_MAX, "idle disks are still written to: {seen:?}");
+    }
+}
