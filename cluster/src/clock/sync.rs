@@ -89,7 +89,7 @@ impl ClockSync {
         let mut saved = None;
         let work = async { tokio::join!(biased; self.keep_asking(), self.keep_saving(kind, &mut saved)) };
         stop.run_until_cancelled(work).await;
-        // Or the next start would take the time that the disk slept for a jump.
+        // An idle hard disk has an old checkpoint. The next start would mistake its age for a jump of the clock.
         let now = self.to_save();
         if saved.is_some_and(|saved| saved.is_old(now)) {
             let _ = timeout(INTERVAL, self.file.store(now.checkpoint)).await;

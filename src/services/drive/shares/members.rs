@@ -149,7 +149,7 @@ impl ShareService {
         let actor = self.actor_without_check(&who.principal, &who.device, root).await?;
         let actor = actor.ok_or(Error::Refused(Refusal::NotAMember))?;
         if root.folder == EntryId::ROOT {
-            // Or leaving first would keep what a removal ends.
+            // Leaving ends the shares inside, as a removal does. Otherwise a member could keep them by leaving first.
             let space = Actor { member: None, ..actor.clone() };
             Box::pin(self.remove_inside(&space, who.principal.user)).await?;
         }
