@@ -92,6 +92,23 @@ test('they work in the browser and in WebDAV', async () => {
   await look(cem, 'a space on a phone')
 })
 
+test('a copy in a space shows how far it is', async () => {
+  const { page } = bob
+  const copies = [{ id: 'id:1', to: '/photos', entries: 100_000, entries_done: 25_000 }]
+  const inSpace = (operation) => (url) => url.pathname === `/files/${operation}` && url.searchParams.has('root')
+  let release
+  const held = new Promise((resolve) => (release = resolve))
+  await page.route(inSpace('list_copies'), (route) => route.fulfill({ json: { copies } }))
+  await page.route(inSpace('copy'), (route) => held.then(() => route.continue()))
+  await enters(bob, 'sales')
+  await bob.row('prices.txt').click({ button: 'right' })
+  await page.getByRole('menuitem', { name: 'Copy to …' }).click()
+  await bob.clicks('Copy here')
+  await page.waitForSelector('[data-job=copy] [role=progressbar][aria-valuenow="25"]')
+  release()
+  await page.waitForSelector('[data-job=copy]', { state: 'detached' })
+})
+
 test('one leaves and has no way in, and the team keeps every file', async () => {
   await asks(root, 'DELETE', '/admin/v1/users/bob?with_files=true')
   assert.equal((await webdav('GET', 'prices.txt')).status(), 401)

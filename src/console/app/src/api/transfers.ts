@@ -28,4 +28,4 @@ export type Answer = 'accept' | 'decline' | 'cancel'
 export const give = (path: string, user: string) => callAt<Transfer>('/transfers/create', path, (path) => ({ path, user }))
 export const answer = (verb: Answer, transfer: string) => call<Transfer>('POST', `/transfers/${verb}`, { transfer })
 export const list = async () => (await call<{ transfers: Transfer[] }>('POST', '/transfers/list', {})).transfers
-export const copies = async () => (await call<{ copies: Copy[] }>('POST', '/files/list_copies', {})).copies
+export const copies = async (home: string) => (await callAt<{ copies: Copy[] }>('/files/list_copies', home, () => ({}))).copies

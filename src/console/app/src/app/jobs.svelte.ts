@@ -1,2 +1,2 @@
-// Tells the panel of jobs, which is loaded later, what this page has begun.
-export const jobs = $state({ copying: 0, given: 0 })
+// Tells the panel of jobs, which is loaded later, what this page has begun. `copying` has the destination of each copy.
+export const jobs = $state({ copying: [] as string[], given: 0 })

@@ -56,11 +56,11 @@ export function move(entries: Entry[], to: string) {
 
 export const copy = (entries: Entry[], to: string) =>
   attempt(async () => {
-    jobs.copying++
+    jobs.copying.push(to)
     try {
       for (const entry of entries) await files.copy(entry.path, child(to, entry.name), true)
     } finally {
-      jobs.copying--
+      jobs.copying.splice(jobs.copying.indexOf(to), 1)
     }
     toasts.say(t('copied_entries', { count: entries.length }))
   })

@@ -1,10 +1,12 @@
 <!-- Offers of folders, and the progress of transfers and large copies. The page stays usable meanwhile. -->
 <script lang="ts">
   import { untrack } from 'svelte'
+  import { homeOf } from '../api/place'
   import * as api from '../api/transfers'
   import { asked, repeat } from '../app/asked.svelte'
   import { jobs } from '../app/jobs.svelte'
   import { attempt } from '../folder/actions'
+  import { shared } from '../folder/shared.svelte'
   import Button from '../ui/Button.svelte'
   import Meter from '../ui/Meter.svelte'
   import { bytes, t } from '../words/words'
@@ -14,7 +16,7 @@
   const IDLE_MS = 30_000
   const KEY = `onggi.transfers.${untrack(() => user)}`
   const transfers = asked(api.list)
-  const copies = asked(api.copies)
+  const copies = asked(allCopies)
   /** The transfers whose end the user has read. */
   let closed = $state.raw(remembered())
 
@@ -22,13 +24,19 @@
   const isNews = ({ state, incoming }: api.Transfer) => state !== 'cancelled' && !(state === 'declined' && incoming)
   const shown = $derived((transfers.value ?? []).filter((transfer) => isNews(transfer) && !closed.includes(transfer.id)))
   const transfersMs = $derived(shown.some(isRunning) ? BUSY_MS : IDLE_MS)
-  const copiesMs = $derived(jobs.copying > 0 || copies.value?.length ? BUSY_MS : IDLE_MS)
+  const copiesMs = $derived(jobs.copying.length > 0 || copies.value?.length ? BUSY_MS : IDLE_MS)
 
   $effect(() => {
     void jobs.given
     return repeat(transfersMs, transfers.ask)
   })
   $effect(() => repeat(copiesMs, copies.ask))
+
+  /** Those in the user's drive, and in the spaces in which this page copies. Other shared folders take no large copy. */
+  async function allCopies(): Promise<api.Copy[]> {
+    const homes = new Set(['', ...jobs.copying.filter((to) => shared.isInSpace(to)).map(homeOf)])
+    return (await Promise.all([...homes].map(api.copies))).flat()
+  }
 
   function remembered(): string[] {
     try {
