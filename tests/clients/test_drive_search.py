@@ -73,11 +73,17 @@ def zipped(*members):
 
 
 def pdf(text):
-    stream = f"BT /F1 12 Tf 20 100 Td ({text}) Tj ET"
+    """Embeds no font, so Korean needs the character maps of poppler-data."""
+    font, shown = "/Subtype/Type1/BaseFont/Helvetica", f"({text})"
+    if not text.isascii():
+        name, characters = "/BaseFont/HYSMyeongJo-Medium", "/CIDSystemInfo<</Registry(Adobe)/Ordering(Korea1)/Supplement 1>>"
+        font = f"/Subtype/Type0{name}/Encoding/UniKS-UCS2-H/DescendantFonts[<</Type/Font/Subtype/CIDFontType0{name}{characters}>>]"
+        shown = f"<{text.encode('utf-16-be').hex()}>"
+    stream = f"BT /F1 12 Tf 20 100 Td {shown} Tj ET"
     return (
         "%PDF-1.4\n1 0 obj<</Type/Catalog/Pages 2 0 R>>endobj\n2 0 obj<</Type/Pages/Kids[3 0 R]/Count 1>>endobj\n"
         "3 0 obj<</Type/Page/Parent 2 0 R/MediaBox[0 0 300 200]/Contents 4 0 R"
-        "/Resources<</Font<</F1<</Type/Font/Subtype/Type1/BaseFont/Helvetica>>>>>>>>endobj\n"
+        f"/Resources<</Font<</F1<</Type/Font{font}>>>>>>>>endobj\n"
         f"4 0 obj<</Length {len(stream)}>>stream\n{stream}\nendstream endobj\ntrailer<</Root 1 0 R>>\n%%EOF\n"
     ).encode()
 
@@ -110,7 +116,8 @@ def test_formats(server):
     ana.put("/a.pdf", pdf("Glazes of celadon"))
     if "Landlock" in ana.session.get(f"{ana.url}/files/thumbnail?path=/a.pdf", timeout=60).text:
         pytest.skip("NOT TESTED: PDFs need Landlock")
-    assert ana.finds("glaze") == ["/a.pdf"]
+    ana.put("/korean.pdf", pdf("청자의 유약"))
+    assert (ana.finds("glaze"), ana.finds("청자")) == (["/a.pdf"], ["/korean.pdf"])
 
 
 def test_an_answer_waits_for_extracted_lines_only_if_asked(server):
