@@ -1,6 +1,7 @@
-"""Second factors at every door that takes a password, with codes from `oathtool`. Passkeys need tests/console."""
+"""Second factors at every door that takes a password, with codes from `oathtool`. Real passkeys need tests/console."""
 
 import base64
+import hashlib
 import json
 import os
 import re
@@ -14,6 +15,7 @@ from types import SimpleNamespace
 
 import pytest
 import requests
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from cluster import Cluster
 from contract import Contract
@@ -241,6 +243,37 @@ def test_root_parts_its_password_from_its_key_and_can_be_recovered(server):
     assert Doors(root.url, root.ca_file, "root", password).page().json()["admin"]
 
 
+def check_passkey(one, other, code):
+    """Each challenge is answered at the other node, as behind a load balancer."""
+    key, number, site = Ed25519PrivateKey.generate(), bytes(16), hashlib.sha256(b"localhost").digest()
+
+    def post(doors, path, **asked):
+        return doors.ask("post", path, json=asked, headers={"Host": "localhost"})
+
+    def text(data):
+        return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
+
+    def client(kind, options):
+        return json.dumps({"type": f"webauthn.{kind}", "origin": "https://localhost", "challenge": json.loads(options)["challenge"]}).encode()
+
+    def answer(**response):
+        return json.dumps({"rawId": text(number), "response": {name: text(data) for name, data in response.items()}})
+
+    account = {"user": one.name, "password": one.password}
+    ticket = post(one, BEGIN, **account, otp=code).json()
+    # WebAuthn §6.1 and §6.5, with the key and the attestation in CBOR.
+    data = site + b"\x41" + bytes(20) + b"\x00\x10" + number + bytes.fromhex("a4010103272006215820") + key.public_key().public_bytes_raw()
+    attestation = b"\xa3\x63fmt\x64none\x67attStmt\xa0\x68authData\x58" + bytes([len(data)]) + data
+    made = answer(clientDataJSON=client("create", ticket["passkey_options"]), attestationObject=attestation)
+    post(other, CHANGE, ticket=ticket["ticket"], action="add_passkey", name="phone", passkey=made).raise_for_status()
+
+    # Its counter stays 0, like that of a synced passkey, so only the cluster can tell a replay.
+    data, said = site + b"\x01" + bytes(4), client("get", post(one, "/console/session", **account).json()["error"]["passkey_options"])
+    signed = answer(clientDataJSON=said, authenticatorData=data, signature=key.sign(data + hashlib.sha256(said).digest()))
+    assert post(other, "/console/session", **account, passkey=signed).ok
+    assert error_of(post(one, "/console/session", **account, passkey=signed)) == "wrong_second_factor"
+
+
 def test_nodes_share_tickets_used_codes_and_the_budget_of_wrong_ones(tmp_path):
     cluster = Cluster(BINARY, tmp_path)
     try:
@@ -253,6 +286,7 @@ def test_nodes_share_tickets_used_codes_and_the_budget_of_wrong_ones(tmp_path):
         first = oathtool(secret)
         codes = other.change(ticket, "add_authenticator", otp=first, new_password=PASSWORD).json()["recovery_codes"]
         one.password = other.password = PASSWORD
+        check_passkey(one, other, codes[1])
         for doors in [one, other] * 5:
             assert error_of(doors.page(otp=first)) == "wrong_second_factor"
         for doors in [one, other]:

@@ -81,7 +81,23 @@ test('a search finds words in files, and shows their line as text', async () => 
   await lists(['minutes.md'])
   const line = ana.row('minutes.md').locator('.context')
   assert.deepEqual([await line.textContent(), await line.locator('mark').textContent()], ['<b>가마</b> 회의록을 보냅니다', '회의록'])
+
+  // As for a PDF, the first answer has no line. The hit is shown while the second answer is awaited.
+  const entry = await (await post('/files/metadata', { path: '/minutes.md' })).json()
+  const early = { hits: [{ entry, root: null, context: null }], has_more: false, indexing: false }
+  let release
+  const held = new Promise((resolve) => (release = resolve))
+  await page.route('**/files/search_contents', (route) =>
+    route.request().postDataJSON().wait_for_context ? held.then(() => route.continue()) : route.fulfill({ json: early }),
+  )
+  await page.reload()
+  await lists(['minutes.md'])
+  assert.equal(await line.count(), 0)
+  release()
+  await line.waitFor()
+  await page.unroute('**/files/search_contents')
   await ana.checkAccessibility('search in contents')
+
   assert.ok((await post('/files/delete', { path: '/minutes.md' })).ok())
   await page.waitForSelector('text=Nothing found')
 })
