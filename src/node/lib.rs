@@ -312,10 +312,13 @@ impl Node {
                 part.spawn("s3 listener", |stop| s3.run(front, stop));
             }
         };
+        let (members, new) = (directories.members.len(), directories.new.len());
+        let mut gets_second_disk = config.cluster.join.is_empty() && members <= 1 && members + new > 1;
         if let (true, Some(first)) = (directories.members.is_empty(), directories.new.first()) {
             system.enter(Phase::Joining);
             let mut join_token = join_token;
             if let Some(search) = system.extension().and_then(|extension| extension.find_cluster(first)) {
+                gets_second_disk = true;
                 listen(&mut s3_part);
                 if let Some(invitation) = search.await? {
                     config.cluster.join = vec![invitation.member];
@@ -323,13 +326,13 @@ impl Node {
                 }
             }
             member::join_if_asked(&config, first, bound, join_token.as_ref()).await?;
-            // A new cluster takes requests before it has added its other disks, and a bucket never gets another key.
-            let founds_with_disks = config.cluster.join.is_empty() && directories.new.len() > 1;
-            if founds_with_disks && config.cluster.spread_buckets == SpreadBuckets::Auto {
-                parts.config.cluster.spread_buckets = SpreadBuckets::Always;
-            }
         } else if let (Some(first), Some(token)) = (directories.members.first(), &join_token) {
             member::check_invited_by_own_cluster(&config, first, token)?;
+        }
+        // Buckets are created before the other disks and hosts are added, and a bucket never gets another key. A cluster
+        // that already has several disks keeps `Auto`, which does not wait for the format level during an upgrade.
+        if gets_second_disk && config.cluster.spread_buckets == SpreadBuckets::Auto {
+            parts.config.cluster.spread_buckets = SpreadBuckets::Always;
         }
         system.enter(Phase::Opening);
         let (host, arriving) = Host::open(parts, directories, &mut late).await?;

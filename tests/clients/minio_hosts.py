@@ -1,5 +1,6 @@
 """Runs Onggi with MinIO's list of hosts, as processes on one machine."""
 
+import json
 import os
 import subprocess
 import time
@@ -60,6 +61,14 @@ class Hosts:
             return self.s3(host, password).get_object(Bucket="kept", Key="a")["Body"].read() == b"a" * 100_000
         except (BotoCoreError, ClientError):
             return False
+
+    def spread_buckets(self, host: int, console: str) -> list[str]:
+        """`console`: the host's MINIO_CONSOLE_ADDRESS."""
+        places = ["--endpoint", f"https://{console}", "--data-dir", self.folder / f"data{host}" / ".onggi"]
+        keys = {"ONGGI_ROOT_ACCESS_KEY": USER, "ONGGI_ROOT_SECRET_KEY": PASSWORD}
+        command = [BINARY, "admin", *places, "--json", "group", "list"]
+        groups = json.loads(subprocess.check_output(command, env=keys, timeout=WAIT_SECONDS_MAX))["groups"]
+        return sorted(name for group in groups for name in group.get("spread_buckets", []))
 
     def has_store(self, host: int) -> bool:
         return (self.folder / f"data{host}" / ".onggi" / "drive.json").exists()

@@ -7,13 +7,15 @@ import subprocess
 import requests
 
 from minio_hosts import NEW_PASSWORD, PASSWORD, USER, WAIT_SECONDS_MAX
+from server import free_ports
 
 
 def test_a_list_of_hosts_forms_one_cluster_and_keeps_it(hosts):
     # Nothing is founded while a host has another password, because that host could have the cluster.
     hosts.start(2, password="not-the-password")
     hosts.start(1)
-    hosts.start(0)
+    console = f"127.0.0.1:{free_ports(1)[0]}"
+    hosts.start(0, MINIO_CONSOLE_ADDRESS=console, MINIO_DEFAULT_BUCKETS="declared")
     hosts.wait(lambda: f"{hosts.url(2)} has other root credentials" in hosts.log(0))
     assert (hosts.health(0, "live"), hosts.health(0), hosts.has_store(0)) == (200, 503, False)
     hosts.kill(2)
@@ -29,6 +31,9 @@ def test_a_list_of_hosts_forms_one_cluster_and_keeps_it(hosts):
     subprocess.run(mc, env=os.environ | alias, check=True, timeout=WAIT_SECONDS_MAX)
     hosts.wait(lambda: hosts.has_object(1) and hosts.has_object(2))
     assert requests.get(f"{hosts.url(0)}/minio/onggi/v1/hosts", timeout=60).status_code == 403
+
+    # The first host created its declared bucket while it had the only disk.
+    assert hosts.spread_buckets(0, console) == ["declared", "kept"]
 
     # The first host gets an empty volume, and a further pool is appended.
     hosts.kill(0)
