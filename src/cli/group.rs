@@ -22,7 +22,7 @@ pub enum GroupCommand {
         /// First user of the new group
         #[arg(long, value_name = "USER")]
         at: Option<String>,
-        /// First bucket of the new group
+        /// First bucket of the new group; it must be spread
         #[arg(long, value_name = "BUCKET", conflicts_with_all = ["at", "by"])]
         at_bucket: Option<String>,
         /// Measure by which the middle is found [default: size]

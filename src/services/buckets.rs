@@ -128,9 +128,10 @@ impl BucketService {
         Ok(existing.owner)
     }
 
-    /// Returns the key under which a bucket of any user lies. For operators.
-    pub async fn key(&self, name: &BucketName) -> Result<OwnerKey> {
-        Ok(self.metadata.bucket_name(name).await?.ok_or(Error::Refused(Refusal::NoSuchBucket))?.key())
+    /// Returns the key of a bucket of any user, or `None` if the bucket is not spread. For operators.
+    pub async fn spread_key(&self, name: &BucketName) -> Result<Option<OwnerKey>> {
+        let named = self.metadata.bucket_name(name).await?.ok_or(Error::Refused(Refusal::NoSuchBucket))?;
+        Ok(named.spread.is_some().then(|| named.key()))
     }
 
     /// Returns the names of all spread buckets by their keys, as far as this node knows them. For operators.

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use crate::node::{ACCESS_KEY, Node, SECRET_KEY, server};
+use crate::node::{ACCESS_KEY, Node, SECRET_KEY, error_of, server};
 use crate::s3_client::{client_with, patient, pattern};
 use crate::until::until;
 
@@ -174,5 +174,32 @@ fn a_bucket_that_is_declared_for_the_first_start_on_two_disks_is_spread() {
     let node = Node::run(command, &data_dir);
     node.wait_until("the bucket has a key of its own", &["group", "list"], |list| {
         list["groups"][0]["spread_buckets"] == json!(["site"])
+    });
+}
+
+#[test]
+fn a_store_that_grows_spreads_the_bucket_declared_then_and_refuses_a_split_at_an_older_one() {
+    let directory = TempDir::new().unwrap();
+    let data_dir = directory.path().join("a");
+    let start = |setup: &str, further_disks: &[&str]| {
+        let mut command = server(&data_dir);
+        for name in further_disks {
+            command.arg("--data-dir").arg(directory.path().join(name));
+        }
+        command.args(["--set", "cluster.groups=1"]);
+        command.env("ONGGI_ROOT_ACCESS_KEY", ACCESS_KEY).env("ONGGI_ROOT_SECRET_KEY", SECRET_KEY);
+        command.env("ONGGI_SETUP", setup).env_remove("ONGGI_CLUSTER_SPREAD_BUCKETS");
+        Node::run(command, &data_dir)
+    };
+    let node = start("[buckets.old]", &[]);
+    let refused = node.admin(&["group", "split", "1", "--at-bucket", "old"]);
+    let error = error_of(&refused);
+    assert!(!refused.status.success(), "{error}");
+    assert!(error.contains("bucket old is not spread") && error.contains("copy the bucket into a new one"), "{error}");
+    assert!(node.terminate().success());
+
+    let node = start("[buckets.new]", &["b", "c"]);
+    node.wait_until("only the new bucket has a key of its own, in the only group", &["group", "list"], |list| {
+        list["groups"][0]["spread_buckets"] == json!(["new"]) && list["groups"][1].is_null()
     });
 }

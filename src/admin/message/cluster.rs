@@ -198,7 +198,7 @@ pub struct SplitGroup {
     /// First user of the new group. Default: the middle.
     #[serde(default)]
     pub at: Option<String>,
-    /// First bucket of the new group; excludes `at` and `by`.
+    /// First bucket of the new group, which must be spread; excludes `at` and `by`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at_bucket: Option<String>,
     /// How to find the middle; excludes `at`. It is only sent if it is set, because nodes of older releases refuse

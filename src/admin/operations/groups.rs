@@ -55,7 +55,14 @@ pub async fn split_group(State(api): State<AdminApi>, Path(id): Path<String>, bo
     let id: u32 = id.parse().map_err(|_| AdminError::invalid("a group ID must be a number".into()))?;
     let point = match wire::parse(&body)? {
         SplitGroup { at_bucket: Some(name), at: None, by: None } => {
-            SplitPoint::Owner(api.services.buckets.key(&BucketName::parse(&name)?).await?)
+            let Some(key) = api.services.buckets.spread_key(&BucketName::parse(&name)?).await? else {
+                return Err(AdminError::invalid(format!(
+                    "bucket {name} is not spread, so no split separates it from its user: split at the user with \
+                     `--at`, or copy the bucket into a new one, which is spread if the cluster has several disks or \
+                     `cluster.spread_buckets` is `always`"
+                )));
+            };
+            SplitPoint::Owner(key)
         }
         SplitGroup { at_bucket: Some(_), .. } => {
             return Err(AdminError::invalid("`at_bucket` excludes `at` and `by`: send one".into()));
