@@ -43,6 +43,11 @@ fn five_hard_disks_and_one_ssd_tolerate_two_failures() {
     command.args(["--set", "cluster.groups=3"]);
     let node = Node::run(command, &place.data_dirs[0]);
     node.wait_until("two disks may fail", &["status"], |status| status["safety"]["disks_may_fail"] == 2);
+    node.wait_until("the status asks for a majority of five replicas on SSDs", &["status"], |status| {
+        let advice =
+            "small writes wait for a hard disk, because each needs a majority of the replicas: with 2 more SSDs";
+        status["warnings"].to_string().contains(advice)
+    });
 }
 
 /// Returns the last status.
