@@ -4,6 +4,8 @@
 use onggi_metadata::mail::{MailKind, MailLanguage};
 use serde::{Deserialize, Serialize};
 
+use crate::alarm_advice;
+
 /// The page that opens links. The token is in the fragment, which browsers send to nobody.
 pub const LINK_PAGE: &str = "/mail#";
 
@@ -168,11 +170,14 @@ impl Reader<'_> {
                 format!("> {text}"),
                 format!("{origin}{link}"),
             ],
-            Note::AlarmRaised { host, name, text, time } => vec![
-                self.either(format!("Alarm on host {host}: {name}"), format!("장비 {host} 경보: {name}")),
-                format!("{time} {text}"),
-                format!("{origin}/server/cluster"),
-            ],
+            Note::AlarmRaised { host, name, text, time } => {
+                let heading = self.either(format!("Alarm on host {host}: {name}"), format!("장비 {host} 경보: {name}"));
+                let advice = alarm_advice::korean(name).filter(|_| self.language == MailLanguage::Korean);
+                let mut lines = vec![heading];
+                lines.extend(advice.map(str::to_owned));
+                lines.extend([format!("{time} {text}"), format!("{origin}/server/cluster")]);
+                lines
+            }
             Note::AlarmOver { host, name, time } => vec![
                 self.either(format!("Alarm over on host {host}: {name}"), format!("장비 {host} 경보 해제: {name}")),
                 time.clone(),
@@ -207,6 +212,16 @@ mod tests {
         assert_eq!(letter.subject, "ben mentioned you on “a  Bcc: \u{fffd}= ?utf-8?q?x?=” (and 2 more)");
         let lines: Vec<&str> = letter.body.lines().skip(1).take(4).collect();
         assert_eq!(lines, ["> see https://b.example", "https://a.example/drive", "", "More mentions: 2"]);
+    }
+
+    #[test]
+    fn a_korean_alarm_has_advice_before_its_details() {
+        let name = "OnggiDriveFull, the disk of node 2".to_owned();
+        let notes = [Note::AlarmRaised { host: 1, name, text: "it is full".into(), time: "noon".into() }];
+        let korean = Reader { language: MailLanguage::Korean, ..ANN }.letter(&notes, None);
+        let lines: Vec<&str> = korean.body.lines().skip(1).take(2).collect();
+        assert_eq!(lines, ["디스크가 가득 찼습니다. 디스크를 추가하거나 데이터를 삭제하세요.", "noon it is full"]);
+        assert_eq!(ANN.letter(&notes, None).body.lines().nth(1), Some("noon it is full"));
     }
 
     #[test]

@@ -5,6 +5,8 @@
 pub mod letter;
 pub mod smtp;
 
+mod alarm_advice;
+
 use lettre::Address;
 
 /// RFC 5321 §4.5.3.1.3, without the angle brackets.
