@@ -8,6 +8,7 @@ mod link_access;
 mod link_token;
 mod links;
 mod members;
+mod notice_retries;
 mod notices;
 mod spaces;
 mod team_mail;

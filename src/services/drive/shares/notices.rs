@@ -1,6 +1,8 @@
 //! Tells people by mail of new shares, and of uploads to their drop links.
 //! Invariant: a share or an upload that was made does not fail for its mail.
 
+use std::time::Duration;
+
 use onggi_base::percent::segment;
 use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::tree::command::At;
@@ -9,6 +11,7 @@ use onggi_cluster::metadata::tree::{LinkRole, MemberRole};
 use crate::Result;
 use crate::drive::actor::Actor;
 use crate::drive::entries::Entry;
+use crate::drive::shares::notice_retries::{retried, store_for_each};
 use crate::drive::shares::{LinkAccess, ShareService};
 use crate::mail::Notice;
 
@@ -25,36 +28,37 @@ impl ShareService {
             && self.drive.members(actor, folder).await?.iter().all(|(member, _)| *member != user);
         self.drive.set_member(actor, folder, user, role).await?;
         if is_news {
-            self.tell_of_share(actor, folder, &[user]).await;
+            self.tell_of_share(actor, folder, &[user], &[]).await;
         }
         Ok(())
     }
 
-    /// Tells these users, except the actor, that the actor has shared the entry with them.
-    pub async fn tell_of_share(&self, actor: &Actor, entry: EntryId, users: &[UserId]) {
+    /// Tells these users, except the actor, that the actor has shared the entry with them. `pauses` are those
+    /// between the attempts at one step.
+    pub(super) async fn tell_of_share(&self, actor: &Actor, entry: EntryId, users: &[UserId], pauses: &[Duration]) {
         if self.mail.has_server() {
-            warn_of(self.notify_all(actor, entry, users).await);
+            warn_of(Box::pin(self.notify_all(actor, entry, users, pauses)).await);
         }
     }
 
-    async fn notify_all(&self, actor: &Actor, entry: EntryId, users: &[UserId]) -> Result<()> {
+    async fn notify_all(&self, actor: &Actor, entry: EntryId, users: &[UserId], pauses: &[Duration]) -> Result<()> {
         let by = actor.user_name().to_owned();
         let notice = match entry == EntryId::ROOT {
             true => Notice::Space { by, space: actor.principal.name.clone() },
-            false => Notice::Share { by, file: name_of(&self.drive.entry(actor, At::Entry(entry)).await?) },
-        };
-        for user in users {
-            if *user != actor.user() {
-                self.mail.notify(*user, notice.clone()).await?;
+            false => {
+                let shared = retried(pauses, || self.drive.entry(actor, At::Entry(entry))).await?;
+                Notice::Share { by, file: name_of(&shared) }
             }
-        }
+        };
+        let others: Vec<UserId> = users.iter().copied().filter(|user| *user != actor.user()).collect();
+        store_for_each(&others, pauses, |user| self.mail.notify(user, notice.clone())).await;
         Ok(())
     }
 
     /// Tells the owner of a drop link, or the managers of its space.
     pub async fn tell_of_upload(&self, access: &LinkAccess, stored: &Entry) {
         if access.link.role == LinkRole::Drop && self.mail.has_server() {
-            warn_of(self.notify_of_upload(access, stored).await);
+            warn_of(Box::pin(self.notify_of_upload(access, stored)).await);
         }
     }
 
@@ -70,9 +74,7 @@ impl ShareService {
         let names: Vec<String> = access.top.path.split('/').map(|name| segment(name).to_string()).collect();
         let link = format!("/drive{home}{}", names.join("/"));
         let notice = Notice::Upload { folder: name_of(&access.top), file: name_of(stored), link };
-        for user in users {
-            self.mail.notify(user, notice.clone()).await?;
-        }
+        store_for_each(&users, &[], |user| self.mail.notify(user, notice.clone())).await;
         Ok(())
     }
 }

@@ -3,6 +3,7 @@
 //! stored yet, but never the share.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use onggi_cluster::id::{EntryId, UserId};
 use onggi_cluster::metadata::account::team;
@@ -10,10 +11,14 @@ use onggi_storage_engine::env::spawn;
 use parking_lot::Mutex;
 
 use super::ShareService;
+use super::notice_retries::retried;
 use crate::drive::actor::Actor;
 
 const TASKS_MAX: usize = 64;
 const TASKS_OF_USER_MAX: usize = 8;
+/// Between the attempts at one step. A minute in all, in which a node can restart.
+const PAUSES: &[Duration] =
+    &[Duration::from_secs(1), Duration::from_secs(4), Duration::from_secs(15), Duration::from_secs(40)];
 
 /// For each running task, the user who has shared. Cheap to clone.
 #[derive(Clone, Default)]
@@ -59,8 +64,9 @@ impl ShareService {
     }
 
     async fn tell_members(&self, actor: &Actor, entry: EntryId, id: UserId) {
-        match self.metadata.read_system(move |view| team::members(view, id, usize::MAX)).await {
-            Ok(users) => self.tell_of_share(actor, entry, &users).await,
+        let members = || self.metadata.read_system(move |view| team::members(view, id, usize::MAX));
+        match Box::pin(retried(PAUSES, members)).await {
+            Ok(users) => self.tell_of_share(actor, entry, &users, PAUSES).await,
             Err(error) => tracing::warn!(%error, "cannot tell a team of a share"),
         }
     }
