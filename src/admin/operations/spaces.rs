@@ -7,6 +7,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use onggi_cluster::id::EntryId;
 use onggi_cluster::metadata::account::UserRecord;
+use onggi_cluster::metadata::limits::USER_NAME_CHARACTERS;
 use onggi_cluster::metadata::names::check_user_name;
 use onggi_cluster::metadata::tree::MemberRole;
 use onggi_cluster::metadata::tree::command::At;
@@ -25,7 +26,10 @@ const WHOLE: At = At::Entry(EntryId::ROOT);
 pub async fn create(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Space>> {
     let CreateSpace { name, quota_bytes } = wire::parse(&body)?;
     let name = name.trim();
-    check_user_name(name).map_err(AdminError::invalid)?;
+    if check_user_name(name).is_err() {
+        let rule = format!("the name of a space must have 1 to {USER_NAME_CHARACTERS} letters, digits or - _ . @ +");
+        return Err(AdminError::invalid(rule));
+    }
     api.services.shares.create_space(name, quota_bytes).await.map_err(of_share)?;
     tracing::info!(target: "onggi::audit", space = name, "a space was created");
     Ok(Json(shown(&api, find(&api, name).await?).await?))

@@ -111,8 +111,10 @@ test('the server refuses in Korean, too', async () => {
   await person.context.close()
 
   const read = (path) => readFileSync(join(import.meta.dirname, '../../..', path), 'utf8')
-  const services = readdirSync(join(import.meta.dirname, '../../../src/services'), { recursive: true }).filter((name) => name.endsWith('.rs'))
-  const server = [read('cluster/metadata/src/refusal.rs'), read('src/mail/lib.rs'), ...services.map((name) => read(`src/services/${name}`))].join()
+  const sources = (folder) => readdirSync(join(import.meta.dirname, '../../..', folder), { recursive: true }).filter((name) => name.endsWith('.rs')).map((name) => `${folder}/${name}`)
+  const files = ['cluster/metadata/src/refusal.rs', 'cluster/metadata/src/names.rs', 'src/mail/lib.rs', 'src/drive/operations/search.rs', ...sources('src/services')]
+  const admin = sources('src/admin/operations').map((path) => read(path).replaceAll('AdminError::not_found("', '"there is no '))
+  const server = [...files.map(read), ...admin].join()
   const messages = [...read('src/console/app/src/words/ko-refusals.ts').matchAll(/^ {2}'(.+?)':/gm)].map((match) => match[1])
   assert.deepEqual([messages.length > 20, messages.filter((message) => !server.includes(`"${message}`))], [true, []])
 })

@@ -1,13 +1,12 @@
 <!-- Deletes a user with all their data, or copies the files to another user first. -->
 <script lang="ts">
   import * as admin from '../api/admin'
-  import { ApiError } from '../api/http'
   import { toasts } from '../app/toasts.svelte'
   import Button from '../ui/Button.svelte'
   import Dialog from '../ui/Dialog.svelte'
   import Field from '../ui/Field.svelte'
   import { inWords } from '../words/errors'
-  import { bytes, t } from '../words/words'
+  import { bytes, refusal, t } from '../words/words'
 
   type Props = { user: admin.User; buckets: admin.Bucket[]; close: () => void; changed: () => Promise<unknown> }
   const { user, buckets, close, changed }: Props = $props()
@@ -22,12 +21,15 @@
   /** Shown in the dialog, which would cover a toast. */
   let problem = $state('')
 
-  /** Repeats the request until all files are copied. */
-  async function handOver(): Promise<string> {
+  /** Repeats the request until all files are copied. Returns `null` if copying has stopped. */
+  async function handOver(): Promise<string | null> {
     const to = heir.trim()
     for (;;) {
       progress = await admin.handOver(user.name, to)
-      if (progress.problem) throw new ApiError(409, 'conflict', t('user_give_failed', { name: user.name, problem: progress.problem }))
+      if (progress.problem) {
+        problem = t('user_give_failed', { name: user.name, problem: refusal('', progress.problem).replace(/\.$/, '') })
+        return null
+      }
       if (progress.done) return t('user_given', { name: user.name, folder: progress.folder, to })
     }
   }
@@ -41,8 +43,11 @@
     event.preventDefault()
     problem = ''
     try {
-      toasts.say(await (gives ? handOver() : remove()))
-      close()
+      const done = await (gives ? handOver() : remove())
+      if (done) {
+        toasts.say(done)
+        close()
+      }
     } catch (error) {
       problem = inWords(error)
     }

@@ -1,17 +1,33 @@
 // Refusals of the server in Korean, translated by a language model. The server speaks English only.
 
+const QUOTA = '저장 공간이 부족합니다. 휴지통을 비우거나 이전 버전을 삭제하거나 관리자에게 용량을 요청하세요.'
+
 /**
- * By the beginning of the server's message, for refusals that share their code. `{count}` is the first number in the
- * message. A test checks that the server still has each of these texts.
+ * By the beginning of the server's message, for refusals that share their code. `{count}` is the first number after
+ * that beginning, `{rest}` is all that follows it, and `{}` is a name that was typed. A test checks that the server still
+ * has each of these texts.
  */
 const byMessage: Record<string, string> = {
   'there is no such user': '그런 사용자가 없습니다.',
   'there is already a user with this name': '같은 이름의 사용자가 이미 있습니다.',
+  '`{}` is not a valid user name: use 1 to': '사용자 이름은 문자, 숫자와 - _ . @ + 기호로 {count}자까지 쓸 수 있습니다. 공백은 쓸 수 없습니다.',
+  'the root user cannot be disabled or deleted': 'root 사용자는 사용을 중지하거나 삭제할 수 없습니다.',
+  'the user owns buckets or has files': '이 사용자에게 버킷이나 파일이 남아 있습니다. 페이지를 새로 고친 뒤 다시 시도하세요.',
+  'you are signed in as this user': '지금 로그인한 사용자입니다. 다른 관리자에게 삭제를 요청하세요.',
+  'files can only be handed over to': '파일은 사용 중인 다른 사용자나 팀 공간에만 넘길 수 있습니다.',
+  'only the files of a drive can be handed over': '드라이브의 파일만 넘길 수 있습니다. 이 사용자의 버킷을 먼저 삭제하세요.',
+  'no user has exactly this name': '이름이 정확히 일치하는 사용자가 없습니다. 대소문자까지 똑같이 입력하세요.',
+  'the quota of the owner or the bucket': QUOTA,
+  'the X-Onggi-CSRF header does not match': '그사이에 다른 탭에서 다시 로그인했습니다. 페이지를 새로 고치세요.',
   'there is no such team': '그런 팀이 없습니다.',
   'there is already a team with this name': '같은 이름의 팀이 이미 있습니다.',
+  '`{}` is not a valid team name: use 1 to': '팀 이름은 문자, 숫자, 공백과 - _ . @ + / & ( ) : 기호로 {count}자까지 쓸 수 있습니다. 문자나 숫자가 하나는 있어야 합니다.',
+  'there cannot be more than': '팀은 {count}개까지 만들 수 있습니다. 먼저 쓰지 않는 팀을 삭제하세요.',
   'a team cannot have more than': '팀 구성원은 {count}명까지입니다.',
   'a user cannot be in more than': '한 사용자는 팀 {count}개까지만 속할 수 있습니다.',
   'the user is not in this team': '이 팀에 속하지 않은 사용자입니다.',
+  'there is no such space': '그런 팀 공간이 없습니다. 삭제되었을 수 있습니다.',
+  'the name of a space must have 1 to': '팀 공간의 이름은 문자, 숫자와 - _ . @ + 기호로 {count}자까지 쓸 수 있습니다. 공백은 쓸 수 없습니다.',
   'the name of a space must also be valid': '팀 공간의 이름은 폴더 이름으로도 쓸 수 있어야 합니다.',
   'this is shared with a team of yours': '팀에 공유된 항목입니다. 소유자만 공유를 끝낼 수 있습니다.',
   'the user is disabled': '사용이 중지된 사용자입니다.',
@@ -29,6 +45,7 @@ const byMessage: Record<string, string> = {
   'the secret of your app was lost': '인증 앱의 비밀 키가 마스터 키와 함께 사라졌습니다. 복구 코드나 패스키를 사용하세요.',
   'nobody can sign in until the restore': '복원이 끝날 때까지 로그인할 수 없습니다.',
   'you must have a second factor': '2단계 인증이 필수입니다. 먼저 다른 인증 수단을 추가하세요.',
+  'there is no such second factor': '그런 인증 수단이 없습니다. 이미 삭제되었을 수 있습니다.',
   'this passkey was added before': '이미 추가한 패스키입니다.',
   'a passkey needs a name': '나중에 찾아서 삭제할 수 있도록 패스키에 이름을 붙이세요.',
   'passkeys need a host name': '패스키는 IP 주소가 아닌 호스트 이름으로 접속해야 쓸 수 있습니다.',
@@ -37,6 +54,7 @@ const byMessage: Record<string, string> = {
   'your address comes from the identity provider': '메일 주소는 ID 공급자나 디렉터리에서 관리합니다.',
   'the link has expired, or was used or replaced': '만료되었거나 이미 사용했거나 새 링크로 바뀐 링크입니다. 링크를 다시 요청하세요.',
   'this server sends no mail': '이 서버는 메일을 보내지 않습니다.',
+  'the mail was not sent: ': '메일을 보내지 못했습니다. 메일 서버와 설정을 확인하세요. ({rest})',
   'an app password needs a name': '나중에 찾아서 해제할 수 있도록 앱 비밀번호에 이름을 붙이세요.',
   'you cannot share with yourself': '자기 자신과는 공유할 수 없습니다.',
   'share a folder, not the whole drive': '드라이브 전체는 공유할 수 없습니다. 폴더를 공유하세요.',
@@ -59,6 +77,8 @@ const byMessage: Record<string, string> = {
   'a comment must not be empty': '댓글을 입력하세요.',
   'a comment must not contain control characters': '댓글에는 제어 문자를 쓸 수 없습니다.',
   'a comment can mention at most': '댓글 하나에 {count}명까지 멘션할 수 있습니다.',
+  'a search': '검색어가 너무 깁니다. 더 적은 단어로 짧게 입력하세요.',
+  '`query` must have one or more words': '검색어를 입력하세요.',
   'the bucket name is taken by another user': '다른 사용자가 쓰고 있는 버킷 이름입니다.',
   'you already own a bucket with this name': '같은 이름의 버킷이 이미 있습니다.',
   'the bucket is not empty': '버킷이 비어 있지 않습니다.',
@@ -88,11 +108,12 @@ const byCode: Record<string, string> = {
   too_many_entries: '한 번에 {count}개까지만 처리할 수 있습니다.',
   too_many_comments: '댓글 한도에 도달했습니다. 먼저 댓글을 삭제하세요.',
   too_many: '이미 {count}개가 있습니다. 먼저 하나를 해제하세요.',
-  quota_exceeded: '저장 공간이 부족합니다. 휴지통을 비우거나 이전 버전을 삭제하거나 관리자에게 용량을 요청하세요.',
+  quota_exceeded: QUOTA,
   link_expired: '만료된 링크입니다.',
   password_required: '이 링크에는 비밀번호가 필요합니다.',
   wrong_password: '비밀번호가 틀렸습니다.',
   wrong_second_factor: '코드나 패스키가 틀렸거나 이미 사용되었습니다.',
+  second_factor_required: '인증 코드를 입력하거나 패스키를 사용하세요.',
   enrolment_required: '먼저 2단계 인증을 설정하세요.',
   begin_again: '시간이 지났거나 그사이에 계정이 변경되었습니다. 처음부터 다시 시도하세요.',
   too_many_attempts: '실패한 시도가 너무 많습니다. {count}초 후에 다시 시도하세요.',
@@ -107,6 +128,9 @@ const general: Record<string, string> = {
 }
 
 export function refusal(code: string, message: string): string {
-  const known = Object.entries(byMessage).find(([beginning]) => message.startsWith(beginning))?.[1] ?? byCode[code]
-  return known?.replace('{count}', /\d+/.exec(message)?.[0] ?? '') ?? `${general[code] ?? '요청에 실패했습니다.'} (${message})`
+  const nameless = message.replace(/^`.*`(?= is not a valid )/, '`{}`')
+  const found = Object.entries(byMessage).find(([beginning]) => nameless.startsWith(beginning))
+  const known = found?.[1] ?? byCode[code]
+  const rest = nameless.slice(found?.[0].length)
+  return known?.replace('{count}', /\d+/.exec(rest)?.[0] ?? '').replace('{rest}', () => rest) ?? `${general[code] ?? '요청에 실패했습니다.'} (${message})`
 }
