@@ -20,6 +20,7 @@ const byMessage: Record<string, string> = {
   'the quota of the owner or the bucket': QUOTA,
   'the X-Onggi-CSRF header does not match': '그사이에 다른 탭에서 다시 로그인했습니다. 페이지를 새로 고치세요.',
   'there is no such team': '그런 팀이 없습니다.',
+  'Invalid principal in policy: there is no such team': '그런 팀이 없습니다. 팀 이름을 확인하세요.',
   'there is already a team with this name': '같은 이름의 팀이 이미 있습니다.',
   '`{}` is not a valid team name: use 1 to': '팀 이름은 문자, 숫자, 공백과 - _ . @ + / & ( ) : 기호로 {count}자까지 쓸 수 있습니다. 문자나 숫자가 하나는 있어야 합니다.',
   'there cannot be more than': '팀은 {count}개까지 만들 수 있습니다. 먼저 쓰지 않는 팀을 삭제하세요.',
