@@ -24,6 +24,19 @@ while [ "$1" != -- ]; do mount --bind "$1" "$root$2"; shift 2; done; shift
 mount -o remount,bind,ro "$root"
 exec "$@"
 """
+# Embeds no font, so its word needs the character maps of poppler-data.
+WORD = "청자"
+PDF = f"""%PDF-1.4
+1 0 obj<</Type/Catalog/Pages 2 0 R>>endobj
+2 0 obj<</Type/Pages/Kids[3 0 R]/Count 1>>endobj
+3 0 obj<</Type/Page/Parent 2 0 R/MediaBox[0 0 300 200]/Contents 4 0 R/Resources<</Font<</F1 5 0 R>>>>>>endobj
+4 0 obj<</Length 39>>stream\nBT /F1 12 Tf 20 100 Td <{WORD.encode("utf-16-be").hex()}> Tj ET\nendstream endobj
+5 0 obj<</Type/Font/Subtype/Type0/BaseFont/HYSMyeongJo-Medium/Encoding/UniKS-UCS2-H/DescendantFonts[6 0 R]>>endobj
+6 0 obj<</Type/Font/Subtype/CIDFontType0/BaseFont/HYSMyeongJo-Medium
+/CIDSystemInfo<</Registry(Adobe)/Ordering(Korea1)/Supplement 1>>>>endobj
+trailer<</Root 1 0 R>>
+%%EOF
+"""
 
 
 class Container:
@@ -117,6 +130,27 @@ def named_volume(folder, target):
     return folder
 
 
+def search_in_pdf(one):
+    def output(*command, given=""):
+        return subprocess.run(one.inside(*command), input=given, check=True, stdout=subprocess.PIPE, encoding="utf-8").stdout
+
+    expect("the image reads a Korean PDF", output("pdftotext", "-q", "-", "-", given=PDF).strip(), WORD)
+    drive, password = ["onggi", "drive", "--home", "/data/client", "--json"], "a password of the tests"
+    endpoint = f"https://{one.host}:9001"
+    output("onggi", "admin", "--endpoint", endpoint, "user", "create", "ana", "--password-stdin", given=password)
+    output(*drive, "login", endpoint, "--user", "ana", "--password-stdin", given=password)
+    output("sh", "-c", "cat > /data/korean.pdf", given=PDF)
+    output(*drive, "put", "/data/korean.pdf")
+    for _ in range(120):
+        if is_found := "korean.pdf" in output(*drive, "search", WORD):
+            break
+        if "only with Landlock" in one.log.read_text():
+            print("NOT TESTED: search in PDFs, which needs Landlock")
+            return
+        time.sleep(0.5)
+    expect("its server finds the PDF by its text", is_found, True)
+
+
 def image(work):
     command = json.loads((IMAGE / "config.json").read_text())["process"]["args"]
     one = Container("image", 0, command, ROOT, [(named_volume(work / "data", "/data"), "/data")])
@@ -126,6 +160,7 @@ def image(work):
     one.s3("first", "-X", "PUT")
     one.s3("first/object", "-T", "/etc/os-release")
     expect("the image stores and reads an object", one.s3("first/object"), STORED)
+    search_in_pdf(one)
     stop([one])
 
 

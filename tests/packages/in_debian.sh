@@ -118,4 +118,5 @@ umoci unpack --image "/image:$tag" /container
 umoci unpack --image "/image:$tag-minio" /as-minio
 has_notices "the image" /container/rootfs/usr/share/doc/onggi/copyright
 expect "the image has the licence of its shell" "$(ls /container/rootfs/usr/share/doc/busybox-static)" copyright
+expect "the image has the licence of pdftotext" "$(ls /container/rootfs/usr/share/doc/poppler-utils)" copyright
 unshare --net sh -euc 'ip link set lo up; python3 /test/containers.py; python3 /test/as_minio.py /as-minio'
