@@ -9,7 +9,7 @@ Release:  %{revision}
 Summary:  Self-hosted, S3-compatible object store with a drive on top
 License:  Apache-2.0
 Requires: systemd
-Recommends: ca-certificates
+Recommends: ca-certificates, poppler-data, poppler-utils
 
 %description
 Onggi stores objects on one machine or on many, each on several disks, and
