@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::ExitCode;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use futures::StreamExt;
 use onggi_cluster::id::{EntryId, OwnerKey};
@@ -107,12 +107,20 @@ impl Weighter<Key, Arc<str>> for ByLength {
 pub(super) struct Extractor {
     job_bytes: u64,
     extracted: Cache<Key, Arc<str>, ByLength>,
+    pdf_warning: Once,
 }
 
 impl Extractor {
     pub(super) fn new(job_bytes: u64, cache_bytes: u64) -> Self {
         // With so few items the cache has one shard, in which the longest text fits.
-        Self { job_bytes, extracted: Cache::with_weighter(32, cache_bytes, ByLength) }
+        Self { job_bytes, extracted: Cache::with_weighter(32, cache_bytes, ByLength), pdf_warning: Once::new() }
+    }
+
+    /// Logs only once, because the cause is the same for all PDFs.
+    fn warn_of_pdfs(&self, cause: &str) {
+        self.pdf_warning.call_once(|| {
+            tracing::warn!("the text of PDFs is not searched: {cause}, then delete the index folder search/");
+        });
     }
 
     pub(super) fn cached(&self, source: &Source) -> Option<Arc<str>> {
@@ -131,7 +139,10 @@ impl Extractor {
         }
         let mut arguments = vec![OsString::from(COMMAND)];
         if source.format == Format::Pdf {
-            let Some(program) = sandbox::installed("pdftotext") else { return Ok(Arc::from("")) };
+            let Some(program) = sandbox::installed("pdftotext") else {
+                self.warn_of_pdfs("pdftotext is not in PATH; install poppler-utils and poppler-data");
+                return Ok(Arc::from(""));
+            };
             arguments.push(program.into());
         }
         if bytes > SOURCE_BYTES_MAX.min(self.job_bytes / 3) {
@@ -144,6 +155,9 @@ impl Extractor {
         // The machine is short of memory or the server is stopping, which says nothing about the file.
         if [Signal::KILL, Signal::TERM, Signal::INT].iter().any(|signal| status.signal() == Some(signal.as_raw())) {
             return Err("the process that extracts text was stopped".into());
+        }
+        if status.code() == Some(sandbox::NOT_CONFINED.into()) {
+            self.warn_of_pdfs("pdftotext runs only with Landlock; enable it in the kernel (Linux 5.13)");
         }
         let mut written = vec![0; output.metadata()?.len().min(TEXT_BYTES_MAX as u64) as usize];
         output.read_exact_at(&mut written, 0)?;
