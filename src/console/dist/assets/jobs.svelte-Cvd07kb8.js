@@ -1,1 +1,0 @@
-import{it as e}from"./disclose-version-4yTyhlQJ.js";var t=e({copying:0,given:0});export{t};

@@ -1,1 +1,0 @@
-import{r as e}from"./errors-xl_b3tZP.js";import{t}from"./place-CzmJmGQ_.js";var n=(e,n)=>t(`/transfers/create`,e,e=>({path:e,user:n})),r=(t,n)=>e(`POST`,`/transfers/${t}`,{transfer:n}),i=async()=>(await e(`POST`,`/transfers/list`,{})).transfers,a=async()=>(await e(`POST`,`/files/list_copies`,{})).copies;export{i,a as n,n as r,r as t};
