@@ -39,8 +39,9 @@ pub struct DurableFrame {
 
 #[derive(Clone, Copy, Debug)]
 pub enum Origin {
-    /// Appended by a caller. The newest copy of a chunk wins, unless the chunk was freed before the copy became
-    /// durable.
+    /// Appended by a caller. Counts unless the chunk was freed, or a newer copy became durable first. A newer copy that
+    /// is only written must not displace it: an upload and a rebuild may append the same chunk, and each is
+    /// acknowledged after its own sync.
     Appended,
     /// Copied by the garbage collector, or found by recovery while the indexed copy is damaged. Counts only if the
     /// index still points at `from`.
@@ -139,7 +140,7 @@ impl Index {
                 None => self.find_durable(frame.chunk)?,
             };
             let alive = match frame.origin {
-                Origin::Appended => lock(&self.pending).get(&frame.chunk) == Some(&frame.place),
+                Origin::Appended => lock(&self.pending).contains_key(&frame.chunk),
                 Origin::Moved { from } => current == Some(from),
                 Origin::Recovered => current.is_none_or(|place| !change.knows(place.extent)),
             };

@@ -64,6 +64,22 @@ fn a_new_copy_replaces_the_old_one() {
 }
 
 #[test]
+fn a_synced_copy_counts_until_a_newer_one_is_durable() {
+    let bench = Bench::new();
+    bench.index.free(bench.chunk.blob()).expect("free");
+    bench.index.expect(bench.chunk, place(2, 0));
+    bench.index.expect(bench.chunk, place(3, 0));
+    bench.commit(place(2, 0), Origin::Appended);
+    assert_eq!(bench.index.chunks_of(bench.chunk.blob()).expect("list"), [(0, PAYLOAD_BYTES)]);
+    bench.commit(place(3, 0), Origin::Appended);
+    bench.check(expect![[r#"
+        in extent 3 at 4096
+        extent 1: 0 live, 1072 dead
+        extent 2: 0 live, 1072 dead
+        extent 3: 1072 live, 0 dead"#]]);
+}
+
+#[test]
 fn a_chunk_freed_before_it_was_durable_stays_free() {
     let bench = Bench::new();
     bench.index.expect(bench.chunk, place(2, 0));
