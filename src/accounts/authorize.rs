@@ -9,6 +9,7 @@ use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use http::header::{CACHE_CONTROL, LOCATION};
 use http::{HeaderValue, StatusCode};
+use onggi_base::language::Language;
 use onggi_cluster::metadata::account::UserRecord;
 use onggi_services::Secret;
 use onggi_services::accounts::factors::SecondStep;
@@ -33,6 +34,8 @@ pub struct Ask {
     challenge: String,
     /// Dropbox's `token_access_type`.
     access_type: Option<String>,
+    /// Of the browser.
+    language: Language,
 }
 
 /// The parameters with which a client sends a browser here.
@@ -84,12 +87,13 @@ struct SubmitForm {
 )]
 pub async fn show(State(accounts): State<Accounts>, request: Request) -> Response {
     let form = Form::parse(request.uri().query().unwrap_or("").as_bytes());
-    match Ask::parse(&form, &accounts.redirect_uris) {
+    let language = page::language_of(request.headers());
+    match Ask::parse(&form, &accounts.redirect_uris, language) {
         Ok(ask) => match ask.code_request(&form) {
-            Ok(_) => page::sign_in(&ask, page::Language::of(request.headers()), accounts.single_sign_on.name(), None),
+            Ok(_) => page::sign_in(&ask, accounts.single_sign_on.name(), None),
             Err(problem) => ask.refused("invalid_request", problem),
         },
-        Err(problem) => page::problem(problem),
+        Err(problem) => page::problem(language, problem),
     }
 }
 
@@ -112,9 +116,10 @@ pub async fn submit(State(accounts): State<Accounts>, address: PeerAddress, requ
         Ok(form) => form,
         Err(error) => return error.into_response(),
     };
-    let ask = match Ask::parse(&form, &accounts.redirect_uris) {
+    let language = page::language_of(&head.headers);
+    let ask = match Ask::parse(&form, &accounts.redirect_uris, language) {
         Ok(ask) => ask,
-        Err(problem) => return page::problem(problem),
+        Err(problem) => return page::problem(language, problem),
     };
     let code_request = match ask.code_request(&form) {
         Ok(code_request) => code_request,
@@ -124,23 +129,28 @@ pub async fn submit(State(accounts): State<Accounts>, address: PeerAddress, requ
         let asked = form_urlencoded::Serializer::new(String::new()).extend_pairs(ask.parameters()).finish();
         return single_sign_on::begin_for_client(&accounts, &head, &asked).await;
     }
-    let (language, origin) = (page::Language::of(&head.headers), origin(&head.uri, &head.headers));
-    match sign_in(&accounts, &ask, &form, code_request, address, origin, language).await {
+    match sign_in(&accounts, &ask, &form, code_request, address, origin(&head.uri, &head.headers)).await {
         Ok(response) => response,
-        Err(error) => page::sign_in(&ask, language, accounts.single_sign_on.name(), Some(&error)),
+        Err(error) => page::sign_in(&ask, accounts.single_sign_on.name(), Some(&error)),
     }
 }
 
 /// Answers the request that `submit` has passed on to the identity provider.
-pub async fn grant_vouched(accounts: &Accounts, form: &Form, user: UserRecord, address: PeerAddress) -> Response {
-    let asked = Ask::parse(form, &accounts.redirect_uris).and_then(|ask| Ok((ask.code_request(form)?, ask)));
+pub async fn grant_vouched(
+    accounts: &Accounts,
+    form: &Form,
+    user: UserRecord,
+    address: PeerAddress,
+    language: Language,
+) -> Response {
+    let asked = Ask::parse(form, &accounts.redirect_uris, language).and_then(|ask| Ok((ask.code_request(form)?, ask)));
     let (code_request, ask) = match asked {
         Ok(asked) => asked,
-        Err(problem) => return page::problem(problem),
+        Err(problem) => return page::problem(language, problem),
     };
     match accounts.service.authorize_vouched(user, &ask.client, address.ip(), code_request).await {
         Ok(code) => ask.granted(&code),
-        Err(error) => page::failure(&AuthError(error)),
+        Err(error) => page::failure(language, &AuthError(error)),
     }
 }
 
@@ -152,7 +162,6 @@ async fn sign_in(
     code_request: CodeRequest,
     address: PeerAddress,
     origin: String,
-    language: page::Language,
 ) -> Result<Response, AuthError> {
     let (user, sealed) = (form.get("username")?.unwrap_or("").trim(), form.get("sealed_password")?);
     let password = match sealed {
@@ -176,14 +185,14 @@ async fn sign_in(
                 Some(sealed) => sealed.to_owned(),
                 None => accounts.service.seal_password(&password)?,
             };
-            Ok(page::second_step::ask_for_factor(ask, language, user, &sealed, &AuthError(error)))
+            Ok(page::second_step::ask_for_factor(ask, user, &sealed, &AuthError(error)))
         }
         Err(error) => Err(error.into()),
     }
 }
 
 impl Ask {
-    fn parse(form: &Form, registered: &[String]) -> Result<Self, &'static str> {
+    fn parse(form: &Form, registered: &[String], language: Language) -> Result<Self, &'static str> {
         let get = |name| form.get(name).map_err(|_| "A parameter occurs twice.");
         let client = get("client_id")?.ok_or("The application did not send its name (client_id).")?;
         let is_shown = client.chars().count() <= CLIENT_CHARS_MAX && !client.chars().any(char::is_control);
@@ -207,6 +216,7 @@ impl Ask {
             state,
             challenge,
             access_type: get("token_access_type")?.map(str::to_owned),
+            language,
         })
     }
 
@@ -249,14 +259,14 @@ impl Ask {
     fn granted(&self, code: &Secret) -> Response {
         match &self.redirect {
             Some(uri) => self.redirected(uri, &[("code", code.expose())]),
-            None => page::code(&self.client, code),
+            None => page::code(self, code),
         }
     }
 
     fn refused(&self, error: &'static str, problem: &'static str) -> Response {
         match &self.redirect {
             Some(uri) => self.redirected(uri, &[("error", error), ("error_description", problem)]),
-            None => page::problem(problem),
+            None => page::problem(self.language, problem),
         }
     }
 

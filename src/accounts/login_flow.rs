@@ -68,13 +68,14 @@ async fn begin(Origin(origin): Origin, headers: HeaderMap) -> Response {
 async fn done(State(accounts): State<Accounts>, request: Request) -> Response {
     let form =
         Form::parse(request.uri().query().filter(|query| query.len() <= QUERY_BYTES_MAX).unwrap_or("").as_bytes());
+    let language = page::language_of(request.headers());
     let text = |name| form.get(name).ok().flatten();
     let (Some(code), Some((challenge, client))) = (text("code"), text("state").and_then(|state| state.split_once(' ')))
     else {
-        return page::problem("The app has not got access.");
+        return page::problem(language, "The app has not got access.");
     };
     accounts.waiting_codes.0.insert(challenge.to_owned(), (code.to_owned(), client.to_owned()));
-    page::back_to_the_app(page::Language::of(request.headers()))
+    page::back_to_the_app(language)
 }
 
 /// 404 tells the app to ask again.

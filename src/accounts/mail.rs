@@ -5,6 +5,7 @@ use axum::extract::{Request, State};
 use axum::response::Response;
 use http::HeaderMap;
 use http::header::ACCEPT_LANGUAGE;
+use onggi_base::language::Language;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::mail::{MailKind, MailLanguage};
 use onggi_services::Secret;
@@ -15,7 +16,7 @@ use onggi_web::headers::Origin;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::authorize::page::Language;
+use crate::authorize::page::language_of;
 use crate::{Accounts, AuthenticatedCaller, request_body, second_factor};
 
 #[derive(Clone, Copy, Serialize, Deserialize, ToSchema)]
@@ -138,7 +139,7 @@ async fn settings(accounts: &Accounts, caller: &Caller) -> Result<Response> {
 
 /// Returns the language of the web page in this browser. Programs name none.
 pub fn language_of_page(headers: &HeaderMap) -> Option<MailLanguage> {
-    headers.contains_key(ACCEPT_LANGUAGE).then(|| match Language::of(headers) {
+    headers.contains_key(ACCEPT_LANGUAGE).then(|| match language_of(headers) {
         Language::English => MailLanguage::English,
         Language::Korean => MailLanguage::Korean,
     })

@@ -8,6 +8,7 @@ use http::header::{LOCATION, REFRESH, SET_COOKIE, USER_AGENT};
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
 use onggi_base::http::host_of;
+use onggi_base::language::Language;
 use onggi_base::outside::quoted;
 use onggi_services::accounts::AccountError;
 use onggi_services::accounts::single_sign_on::{Refused, SIGN_IN_TIME_MAX};
@@ -57,12 +58,13 @@ pub async fn begin(State(accounts): State<Accounts>, request: Request) -> Respon
 
 /// Like `begin`, for a person who has agreed to the request of an OAuth client. `asked`: its parameters, as a form.
 pub async fn begin_for_client(accounts: &Accounts, head: &Parts, asked: &str) -> Response {
+    let language = page::language_of(&head.headers);
     if asked.len() >= NEXT_BYTES_MAX {
-        return page::problem("The request of the application is too long for single sign-on.");
+        return page::problem(language, "The request of the application is too long for single sign-on.");
     }
     // A redirect would be refused by the policy of our form, which cannot name every host of the provider.
     let moved_on = |url: &str| {
-        let mut response = page::going_on(url);
+        let mut response = page::going_on(language, url);
         response.headers_mut().extend(HeaderValue::try_from(format!("0; url={url}")).map(|to| (REFRESH, to)));
         response
     };
@@ -72,7 +74,7 @@ pub async fn begin_for_client(accounts: &Accounts, head: &Parts, asked: &str) ->
 async fn leave(accounts: &Accounts, head: &Parts, next: String, to: impl FnOnce(&str) -> Response) -> Response {
     match accounts.single_sign_on.begin(host_of(&head.uri, &head.headers), CALLBACK, next).await {
         Ok((url, cookie)) => with_cookie(to(&url), &cookie, SIGN_IN_TIME_MAX.as_secs()),
-        Err(refused) => refusal(refused),
+        Err(refused) => refusal(page::language_of(&head.headers), refused),
     }
 }
 
@@ -89,7 +91,7 @@ pub async fn finish(State(accounts): State<Accounts>, address: PeerAddress, requ
     let (head, _) = request.into_parts();
     let response = finished(&accounts, &head, address).await.unwrap_or_else(|refused| {
         tracing::warn!(target: "onggi::audit", address = %address.ip(), error = %refused, "single sign-on refused");
-        refusal(refused)
+        refusal(page::language_of(&head.headers), refused)
     });
     with_cookie(response, "", 0)
 }
@@ -102,13 +104,14 @@ async fn finished(accounts: &Accounts, head: &Parts, address: PeerAddress) -> Re
         return Err(Refused::NotAdmitted(format!("the identity provider answered `{}`", quoted(get("error")))));
     }
     let (user, next) = accounts.single_sign_on.finish(&cookie, get("state"), get("code")).await?;
+    let language = page::language_of(&head.headers);
     if let Some(asked) = next.strip_prefix('?') {
-        return Ok(authorize::grant_vouched(accounts, &Form::parse(asked.as_bytes()), user, address).await);
+        return Ok(authorize::grant_vouched(accounts, &Form::parse(asked.as_bytes()), user, address, language).await);
     }
     let device = console_session::name(head.headers.get(USER_AGENT).and_then(|value| value.to_str().ok()));
     Ok(match accounts.service.open_vouched_console(user, device, address.ip()).await {
         Ok(session) => crate::with_cookie(redirect(&next), &session.cookie),
-        Err(error) => page::failure(&AuthError(error)),
+        Err(error) => page::failure(language, &AuthError(error)),
     })
 }
 
@@ -132,14 +135,14 @@ fn with_cookie(mut response: Response, value: &str, seconds: u64) -> Response {
     response
 }
 
-fn refusal(refused: Refused) -> Response {
-    let status = match refused {
-        Refused::Service(error) => return page::failure(&AuthError(AccountError::Service(error))),
-        Refused::Unreachable(_) => StatusCode::BAD_GATEWAY,
-        Refused::NotAdmitted(_) => StatusCode::FORBIDDEN,
-        Refused::Invalid(_) | Refused::Expired | Refused::Ended => StatusCode::BAD_REQUEST,
+fn refusal(language: Language, refused: Refused) -> Response {
+    let (status, code) = match refused {
+        Refused::Service(error) => return page::failure(language, &AuthError(AccountError::Service(error))),
+        Refused::Unreachable(_) => (StatusCode::BAD_GATEWAY, "unavailable"),
+        Refused::NotAdmitted(_) => (StatusCode::FORBIDDEN, "denied"),
+        Refused::Invalid(_) | Refused::Expired | Refused::Ended => (StatusCode::BAD_REQUEST, "invalid"),
     };
-    page::cannot_sign_in(status, &refused.to_string())
+    page::cannot_sign_in(language, status, code, &refused.to_string())
 }
 
 #[cfg(test)]

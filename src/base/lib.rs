@@ -4,6 +4,7 @@
 pub mod admission;
 pub mod config;
 pub mod http;
+pub mod language;
 pub mod memory;
 pub mod observability;
 pub mod outside;

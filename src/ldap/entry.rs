@@ -91,18 +91,21 @@ impl Entry {
     }
 
     pub fn into_person(self, config: &LdapConfig) -> Result<Person> {
-        let lacks = |what: &str| Error::Unusable(format!("`ldap.bind_dn` can read no {what} of {}", quoted(&self.dn)));
+        let lacks = |setting: &str| {
+            Error::Unusable(format!("`ldap.bind_dn` can read no attribute in {setting} of {}", quoted(&self.dn)))
+        };
         let id = config.id_attributes.iter().find_map(|attribute| {
             let value = self.bytes(attribute).filter(|value| value.len() <= ID_BYTES_MAX)?;
             Some(format!("{}:{}", attribute.to_ascii_lowercase(), hex::encode(value)))
         });
-        let id = id.ok_or_else(|| lacks("attribute in `ldap.id_attributes`"))?;
+        let id = id.ok_or_else(|| lacks("`ldap.id_attributes`"))?;
         let name = config.name_attributes.iter().find_map(|attribute| self.text(attribute));
-        let name = name.ok_or_else(|| lacks("attribute in `ldap.name_attributes`"))?.to_owned();
+        let name = name.ok_or_else(|| lacks("`ldap.name_attributes`"))?.to_owned();
         // In Active Directory, the person would otherwise never count as disabled.
         let is_of_domain = ["objectGUID", "objectSid", "sAMAccountName"].iter().all(|name| self.bytes(name).is_some());
         if is_of_domain && self.number("userAccountControl").is_none() {
-            return Err(lacks("userAccountControl"));
+            let dn = quoted(&self.dn);
+            return Err(Error::Unusable(format!("`ldap.bind_dn` can read no userAccountControl of {dn}")));
         }
         Ok(Person {
             id,

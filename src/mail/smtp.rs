@@ -198,7 +198,33 @@ fn about(whom: &str, why: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Stage, is_final};
+    use std::io::Write as _;
+    use std::net::TcpListener;
+
+    use lettre::transport::smtp::extension::ClientId;
+    use onggi_base::language::Language;
+
+    use super::{Smtp, Stage, is_final};
+
+    /// The list of Korean texts knows these by the words of the library.
+    #[tokio::test]
+    async fn a_refusal_of_the_server_is_said_in_korean() {
+        let greetings = [
+            ("554 no service\r\n", "메일 서버가 거부했습니다 (554): no service"),
+            ("421 busy\r\n", "메일 서버가 일시적으로 거부했습니다 (421): busy"),
+            ("* OK IMAP\r\n", "응답을 해석할 수 없습니다: "),
+        ];
+        for (greeting, korean) in greetings {
+            let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+            let server = listener.local_addr().unwrap().to_string();
+            let greeter = std::thread::spawn(move || listener.accept().unwrap().0.write_all(greeting.as_bytes()));
+            let (from, hello) = ("onggi@example.com".parse().unwrap(), ClientId::Domain("example.com".into()));
+            let smtp = Smtp { server, tls: None, starts_plain: true, login: None, from, hello };
+            let Err(why) = smtp.open().await else { panic!("{greeting} was taken for a welcome") };
+            assert!(Language::Korean.diagnosis(&why).starts_with(korean), "{why}");
+            greeter.join().unwrap().unwrap();
+        }
+    }
 
     #[test]
     fn mail_waits_if_the_settings_may_be_at_fault() {

@@ -19,6 +19,7 @@ from minio.credentials import LdapIdentityProvider
 import drive_user
 import minio_hosts
 from ldap_servers import BASE, PASSWORD, Samba, Slapd
+from password_doors import CLIENT
 from server import Server
 from test_iam import code_of
 from test_iam_limits import policy
@@ -140,6 +141,25 @@ def test_the_directory_decides_who_gets_in(tmp_path, stack, slapd):
     wait_until("the attempts are used up", lambda: company.assume("ben@kiln.test", "wrong") == 429)
     assert company.sign_in("ben").status_code == company.assume("ben") == 429
     assert "pass+word" not in company.server.log.read_text() and "LDAPPassword" not in company.server.log.read_text()
+
+
+def test_the_page_for_apps_refuses_in_korean(tmp_path, stack, slapd):
+    slapd.hire("cho")
+    slapd.group("staff", slapd.hire("ana"), slapd.hire("dan"))
+    company = Company(tmp_path, stack, slapd, allowed_groups="staff", user_filter="(&(objectClass=person)(|(uid=%s)(mail=%s)))")
+    company.admin("user", "create", "dan", "--password-stdin", input=drive_user.PASSWORD)
+
+    def page(name: str, **more) -> str:
+        form = CLIENT | {"redirect_uri": "", "username": name, "password": PASSWORD} | more
+        return company.call("POST", "/oauth2/authorize", data=form, headers={"Accept-Language": "ko-KR,en;q=0.8"}).text
+
+    assert '<main lang="ko"><h1>거의 끝났습니다</h1>' in page("ana")
+    assert ">이 서버를 사용할 수 있는 그룹에 속해 있지 않습니다.<" in page("cho")
+    assert ">이 서버에서 다른 사용자가 같은 이름을 쓰고 있습니다. 관리자에게 문의하세요.<" in page("dan@kiln.test")
+    broken = page("ana", response_type="token")
+    assert "<h1>로그인할 수 없습니다</h1>" in broken and ">요청이 올바르지 않습니다. (response_type must be code)<" in broken
+    slapd.stop()
+    assert ">지금은 서버를 사용할 수 없습니다. 잠시 후 다시 시도하세요.<" in page("ana")
 
 
 def test_groups_become_teams_before_anybody_signs_in(tmp_path, stack, slapd):

@@ -224,6 +224,9 @@ def test_a_program_signs_in_through_the_provider(company):
     assert "Sign in with Kiln &lt;Inc&gt; and allow" in browser.get(f"{company.web}/oauth2/authorize", params=asked).text
     agree = {"url": f"{company.web}/oauth2/authorize", "data": asked | {"provider": "1"}}
     assert browser.post(**agree, headers={"Sec-Fetch-Site": "cross-site"}).status_code == 403
+    korean = {"Accept-Language": "ko"}
+    assert "로그인 계속하기" in company.browser().post(**agree, headers=korean).text
+    assert "다른 브라우저에서 시작되었습니다" in company.browser().get(f"{company.web}/oauth2/provider/callback", headers=korean).text
     way_back = company.provider.visit(browser, browser.post(**agree).headers["Refresh"].removeprefix("0; url="), "emil")
     granted = browser.get(way_back, allow_redirects=False).headers["Location"]
     assert (granted.split("?")[0], parameter(granted, "state"), company.session(browser)) == (PROGRAM, "a&b", None)

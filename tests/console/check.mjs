@@ -41,10 +41,12 @@ function rebuilt() {
 }
 
 function installed() {
-  const [sources, out] = [join(room, 'app'), join(room, 'dist')]
+  const [sources, out] = [join(room, 'console/app'), join(room, 'dist')]
   mkdirSync(sources, { recursive: true })
   for (const name of readdirSync(sources)) if (name !== 'node_modules') rmSync(join(sources, name), { recursive: true })
   cpSync(join(page, 'app'), sources, { recursive: true, filter: (file) => !file.includes('node_modules') })
+  // The page shares its Korean refusals with the server.
+  cpSync(join(page, '../base/language'), join(room, 'base/language'), { recursive: true })
   const npm = (...command) => execFileSync('npm', command, { cwd: sources, stdio: ['ignore', 'ignore', 'inherit'], env: { ...process.env, ONGGI_CONSOLE_OUT: out } })
   npm('ci', '--ignore-scripts')
   return { sources, npm }

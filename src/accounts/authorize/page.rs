@@ -1,4 +1,5 @@
 //! The pages of `/oauth2/authorize`, without images or external resources. Only `second_step` has a script.
+//! The Korean texts were translated by a language model.
 //! Invariant: all text from outside is escaped; a page cannot be framed, and its form is sent to this node only.
 
 pub mod second_step;
@@ -8,8 +9,8 @@ use std::fmt::Write as _;
 use axum::response::Response;
 use http::header::ACCEPT_LANGUAGE;
 use http::{HeaderMap, StatusCode};
+use onggi_base::language::Language;
 use onggi_services::Secret;
-use onggi_services::accounts::AccountError;
 use onggi_web::auth::AuthError;
 use onggi_web::headers::text;
 use onggi_web::html::{Page, escaped};
@@ -31,48 +32,16 @@ p.problem{color:#b3261e;font-weight:600}
 a{color:LinkText}
 :lang(ko){word-break:keep-all}";
 
-/// The pages that people see when they connect an app are in Korean, too. Those about faults of the app are not.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Language {
-    English,
-    Korean,
-}
-
-impl Language {
-    /// Takes the first of the two that the browser names, as the web page does.
-    pub fn of(headers: &HeaderMap) -> Self {
-        let tags = text(headers, ACCEPT_LANGUAGE.as_str()).unwrap_or("").split(',');
-        let mut codes = tags.filter_map(|tag| tag.trim().split(['-', ';']).next());
-        if codes.find(|code| ["en", "ko"].contains(code)) == Some("ko") { Self::Korean } else { Self::English }
-    }
-
-    fn say<'t>(self, english: &'t str, korean: &'t str) -> &'t str {
-        if self == Self::Korean { korean } else { english }
-    }
-
-    fn marked(self, html: &str) -> String {
-        format!("<div lang=\"{}\">{html}</div>", self.say("en", "ko"))
-    }
-
-    fn problem(self, error: &AuthError) -> String {
-        match (self, &error.0) {
-            (Self::Korean, AccountError::WrongPassword) => "사용자 이름이나 비밀번호가 틀렸습니다.".to_owned(),
-            (Self::Korean, AccountError::Disabled) => "사용이 중지된 사용자입니다.".to_owned(),
-            (Self::Korean, AccountError::WrongFactor(_)) => "코드나 패스키가 틀렸거나 이미 사용되었습니다.".to_owned(),
-            (Self::Korean, AccountError::EnrolmentNeeded) => {
-                "2단계 인증이 필요합니다. 먼저 웹 페이지에 로그인해서 설정하세요.".to_owned()
-            }
-            (Self::Korean, AccountError::Stale) => "시간이 지났습니다. 처음부터 다시 시도하세요.".to_owned(),
-            (Self::Korean, AccountError::TooManyAttempts { .. }) => {
-                "실패한 시도가 너무 많습니다. 잠시 후 다시 시도하세요.".to_owned()
-            }
-            _ => sentence(&error.message()),
-        }
-    }
+/// Takes the first of the two languages that the browser names, as the web page does.
+pub fn language_of(headers: &HeaderMap) -> Language {
+    let tags = text(headers, ACCEPT_LANGUAGE.as_str()).unwrap_or("").split(',');
+    let mut codes = tags.filter_map(|tag| tag.trim().split(['-', ';']).next());
+    if codes.find(|code| ["en", "ko"].contains(code)) == Some("ko") { Language::Korean } else { Language::English }
 }
 
 /// The sign-in form. `provider`: the name of the identity provider. `error`: why the last attempt failed.
-pub fn sign_in(ask: &Ask, language: Language, provider: Option<&str>, error: Option<&AuthError>) -> Response {
+pub fn sign_in(ask: &Ask, provider: Option<&str>, error: Option<&AuthError>) -> Response {
+    let language = ask.language;
     let say = |english, korean| language.say(english, korean);
     let mut main = format!(
         "<h1>{}</h1><p><b>{}</b>{}",
@@ -97,7 +66,7 @@ pub fn sign_in(ask: &Ask, language: Language, provider: Option<&str>, error: Opt
     main.push_str("</p>");
     if let Some(error) = error {
         error.log();
-        let _ = write!(main, "<p class=\"problem\" role=\"alert\">{}</p>", escaped(&language.problem(error)));
+        main.push_str(&alert(language, error.answer().1, &error.message()));
     }
     main.push_str("<form method=\"post\" action=\"/oauth2/authorize\">");
     for (name, value) in ask.parameters() {
@@ -125,7 +94,7 @@ pub fn sign_in(ask: &Ask, language: Language, provider: Option<&str>, error: Opt
     }
     let target = ask.redirect.as_ref().map(|uri| format!(" {}", uri.csp_source())).unwrap_or_default();
     let status = error.map_or(StatusCode::OK, |error| error.answer().0);
-    let mut response = page(status, &format!("'self'{target}"), &language.marked(&main));
+    let mut response = page(language, status, &format!("'self'{target}"), &main);
     if let Some(error) = error {
         error.stamp(&mut response);
     }
@@ -133,13 +102,13 @@ pub fn sign_in(ask: &Ask, language: Language, provider: Option<&str>, error: Opt
 }
 
 /// For a client without a redirect URI: the user copies the code.
-pub fn code(client: &str, code: &Secret) -> Response {
-    let main = format!(
-        "<h1>Almost done</h1><p>Copy this code into <b>{}</b>. It is valid once, for ten minutes.</p><code>{}</code>",
-        escaped(client),
-        escaped(code.expose())
+pub fn code(ask: &Ask, code: &Secret) -> Response {
+    let text = ask.language.say(
+        "<h1>Almost done</h1><p>Copy this code into <b>{client}</b>. It is valid once, for ten minutes.</p>",
+        "<h1>거의 끝났습니다</h1><p>이 코드를 복사해서 <b>{client}</b>에 붙여 넣으세요. 10분 동안 한 번만 쓸 수 있습니다.</p>",
     );
-    page(StatusCode::OK, "'none'", &main)
+    let main = format!("{}<code>{}</code>", text.replace("{client}", &escaped(&ask.client)), escaped(code.expose()));
+    page(ask.language, StatusCode::OK, "'none'", &main)
 }
 
 pub fn back_to_the_app(language: Language) -> Response {
@@ -147,34 +116,50 @@ pub fn back_to_the_app(language: Language) -> Response {
         "<h1>Done</h1><p>Close this page, and go back to the app.</p>",
         "<h1>완료</h1><p>이 페이지를 닫고 앱으로 돌아가세요.</p>",
     );
-    page(StatusCode::OK, "'none'", &language.marked(main))
+    page(language, StatusCode::OK, "'none'", main)
 }
 
-pub fn problem(problem: &str) -> Response {
-    cannot_sign_in(StatusCode::BAD_REQUEST, problem)
+pub fn problem(language: Language, problem: &str) -> Response {
+    cannot_sign_in(language, StatusCode::BAD_REQUEST, "invalid", problem)
 }
 
-pub fn failure(error: &AuthError) -> Response {
+pub fn failure(language: Language, error: &AuthError) -> Response {
     error.log();
-    cannot_sign_in(error.answer().0, &error.message())
+    let (status, code) = error.answer();
+    cannot_sign_in(language, status, code, &error.message())
 }
 
-pub fn cannot_sign_in(status: StatusCode, problem: &str) -> Response {
-    let problem = escaped(&sentence(problem));
+pub fn cannot_sign_in(language: Language, status: StatusCode, code: &str, message: &str) -> Response {
     let main = format!(
-        "<h1>Cannot sign in</h1><p class=\"problem\" role=\"alert\">{problem}</p><p><a href=\"/\">Back to Onggi</a></p>"
+        "<h1>{}</h1>{}<p><a href=\"/\">{}</a></p>",
+        language.say("Cannot sign in", "로그인할 수 없습니다"),
+        alert(language, code, message),
+        language.say("Back to Onggi", "Onggi로 돌아가기"),
     );
-    page(status, "'none'", &main)
+    page(language, status, "'none'", &main)
 }
 
 /// For a browser that does not go on to the identity provider by itself.
-pub fn going_on(url: &str) -> Response {
-    page(StatusCode::OK, "'none'", &format!("<p><a href=\"{}\">Continue to sign in</a></p>", escaped(url)))
+pub fn going_on(language: Language, url: &str) -> Response {
+    let label = language.say("Continue to sign in", "로그인 계속하기");
+    page(language, StatusCode::OK, "'none'", &format!("<p><a href=\"{}\">{label}</a></p>", escaped(url)))
 }
 
-fn page(status: StatusCode, form_action: &str, main: &str) -> Response {
-    let body = format!("<main>{main}</main>");
-    Page { title: "Onggi", style: STYLE, form_action, body: &body }.response(status)
+fn page(language: Language, status: StatusCode, form_action: &str, main: &str) -> Response {
+    Page { title: "Onggi", style: STYLE, form_action, body: &body(language, main) }.response(status)
+}
+
+fn body(language: Language, main: &str) -> String {
+    format!("<main lang=\"{}\">{main}</main>", language.say("en", "ko"))
+}
+
+/// Returns the paragraph with a refusal. Faults of an app's programmer keep their English details.
+fn alert(language: Language, code: &str, message: &str) -> String {
+    let said = match language {
+        Language::English => sentence(message),
+        Language::Korean => language.refusal(code, message),
+    };
+    format!("<p class=\"problem\" role=\"alert\">{}</p>", escaped(&said))
 }
 
 fn sentence(text: &str) -> String {
@@ -185,10 +170,18 @@ fn sentence(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use crate::authorize::page::sentence;
+    use onggi_base::language::Language;
+
+    use crate::authorize::page::{alert, sentence};
 
     #[test]
     fn a_problem_is_said_in_a_sentence() {
         assert_eq!(sentence("the token is not valid"), "The token is not valid.");
+    }
+
+    #[test]
+    fn a_name_in_a_korean_refusal_stays_text() {
+        let said = alert(Language::Korean, "denied", "the identity provider answered `<b>{rest}`");
+        assert!(said.ends_with(">ID 공급자가 로그인을 거부했습니다. (`&lt;b&gt;{rest}`)</p>"), "{said}");
     }
 }

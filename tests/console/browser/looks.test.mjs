@@ -113,10 +113,15 @@ test('the server refuses in Korean, too', async () => {
   const read = (path) => readFileSync(join(import.meta.dirname, '../../..', path), 'utf8')
   const sources = (folder) => readdirSync(join(import.meta.dirname, '../../..', folder), { recursive: true }).filter((name) => name.endsWith('.rs')).map((name) => `${folder}/${name}`)
   const files = ['cluster/metadata/src/refusal.rs', 'cluster/metadata/src/names.rs', 'src/mail/lib.rs', 'src/drive/operations/search.rs', ...sources('src/services')]
+  files.push('src/drive/operations/search/contents.rs', 'src/drive/operations/members.rs', 'src/base/admission.rs', 'src/web/auth.rs')
+  files.push(...['authorize', 'login_flow', 'single_sign_on'].map((name) => `src/accounts/${name}.rs`))
   const admin = sources('src/admin/operations').map((path) => read(path).replaceAll('AdminError::not_found("', '"there is no '))
-  const server = [...files.map(read), ...admin].join()
-  const messages = [...read('src/console/app/src/words/ko-refusals.ts').matchAll(/^ {2}'(.+?)':/gm)].map((match) => match[1])
-  assert.deepEqual([messages.length > 20, messages.filter((message) => !server.includes(`"${message}`))], [true, []])
+  const diagnosing = ['src/mail/smtp.rs', 'src/base/outside.rs', 'src/base/text.rs', ...sources('src/ldap'), ...sources('src/services')]
+  const { byMessage, diagnoses } = JSON.parse(read('src/base/language/refusals.ko.json'))
+  for (const [table, texts] of [[byMessage, [...files.map(read), ...admin]], [diagnoses, diagnosing.map(read)]]) {
+    const [messages, server] = [Object.keys(table), texts.join().replaceAll(/\{\w+\}/g, '{}')]
+    assert.deepEqual([messages.length > 20, messages.filter((message) => !server.includes(`"${message}`))], [true, []])
+  }
 })
 
 test('a long name keeps its ending, and a double click opens once', async () => {

@@ -8,7 +8,7 @@ use onggi_services::accounts::AccountError;
 use onggi_web::auth::AuthError;
 use onggi_web::html::{Page, escaped};
 
-use super::{Language, STYLE};
+use super::{STYLE, alert, body};
 use crate::authorize::Ask;
 
 const SCRIPT: &str = r"
@@ -34,7 +34,8 @@ button?.addEventListener('click', async () => {
 ";
 
 /// `error` is the answer to a right password, and says which factors the user has.
-pub fn ask_for_factor(ask: &Ask, language: Language, user: &str, sealed_password: &str, error: &AuthError) -> Response {
+pub fn ask_for_factor(ask: &Ask, user: &str, sealed_password: &str, error: &AuthError) -> Response {
+    let language = ask.language;
     let say = |english, korean| language.say(english, korean);
     let offer = error.0.offer();
     let mut main = format!(
@@ -44,7 +45,7 @@ pub fn ask_for_factor(ask: &Ask, language: Language, user: &str, sealed_password
         say(" asks for access to your files.", "에서 내 파일에 대한 접근을 요청합니다."),
     );
     if matches!(error.0, AccountError::WrongFactor(_)) {
-        let _ = write!(main, "<p class=\"problem\" role=\"alert\">{}</p>", escaped(&language.problem(error)));
+        main.push_str(&alert(language, error.answer().1, &error.message()));
     }
     main.push_str("<form method=\"post\" action=\"/oauth2/authorize\">");
     for (name, value) in ask.parameters().chain([("username", user), ("sealed_password", sealed_password)]) {
@@ -76,7 +77,7 @@ pub fn ask_for_factor(ask: &Ask, language: Language, user: &str, sealed_password
         let _ = write!(main, "<p><a href=\"{}\">{}</a></p>", escaped(&cancel), say("Cancel", "취소"));
     }
     let target = ask.redirect.as_ref().map(|uri| format!(" {}", uri.csp_source())).unwrap_or_default();
-    let (form_action, body) = (format!("'self'{target}"), format!("<main>{}</main>", language.marked(&main)));
+    let (form_action, body) = (format!("'self'{target}"), body(language, &main));
     let page = Page { title: "Onggi", style: STYLE, form_action: &form_action, body: &body };
     page.with_script(StatusCode::UNAUTHORIZED, SCRIPT)
 }

@@ -9,7 +9,7 @@
   import Notice from '../ui/Notice.svelte'
   import Row from '../ui/Row.svelte'
   import ShortForm from '../ui/ShortForm.svelte'
-  import { harmless, t } from '../words/words'
+  import { diagnosis, t } from '../words/words'
 
   const servers = asked(ldap.servers)
   let name = $state('')
@@ -43,7 +43,7 @@
         <ul>
           {#each last.answer.servers as server, place (place)}
             <Row name={server.url} note={server.problem ? '' : t('ldap_works')}>
-              {#snippet about()}{#if server.problem}<Notice tone="warn">{harmless(server.problem)}</Notice>{/if}{/snippet}
+              {#snippet about()}{#if server.problem}<Notice tone="warn">{diagnosis(server.problem)}</Notice>{/if}{/snippet}
             </Row>
           {/each}
           {#if person}
@@ -56,7 +56,7 @@
             </Row>
           {/if}
         </ul>
-        {#if last.user && !person}<Notice tone="warn">{problem ? harmless(problem) : t('ldap_nobody', { name: last.user })}</Notice>{/if}
+        {#if last.user && !person}<Notice tone="warn">{problem ? diagnosis(problem) : t('ldap_nobody', { name: last.user })}</Notice>{/if}
       {/if}
     </div>
   </Card>

@@ -10,7 +10,7 @@
   import Notice from '../ui/Notice.svelte'
   import Row from '../ui/Row.svelte'
   import ShortForm from '../ui/ShortForm.svelte'
-  import { dateTime, t } from '../words/words'
+  import { dateTime, diagnosis, t } from '../words/words'
 
   const status = asked(api.status)
   let address = $state('')
@@ -31,9 +31,9 @@
   {@const { server, sent, waiting, refused, problem, refusals } = status.value}
   <Card title={t('mail_title')}>
     <p>{t('mail_counts', { server, sent, waiting, refused })}</p>
-    {#if problem}<Notice tone="warn">{problem}</Notice>{/if}
+    {#if problem}<Notice tone="warn">{diagnosis(problem)}</Notice>{/if}
     <ul>
-      {#each refusals as refusal, at (at)}<Row name={refusal.problem} note={t('mail_refused_at', { date: dateTime(refusal.time_ms) })} />{/each}
+      {#each refusals as refusal, at (at)}<Row name={diagnosis(refusal.problem)} note={t('mail_refused_at', { date: dateTime(refusal.time_ms) })} />{/each}
     </ul>
     <ShortForm submit={sendTest}>
       <Field label={t('mail_test_to')} type="email" required bind:value={address} />

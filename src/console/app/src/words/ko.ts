@@ -2,7 +2,7 @@
 import { manage } from './ko-manage'
 import type { Table } from './words'
 
-export { refusal } from './ko-refusals'
+export { diagnosis, refusal } from './ko-refusals'
 
 export const ko: Table = {
   ...manage,

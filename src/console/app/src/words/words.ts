@@ -11,7 +11,7 @@ export type Table = Partial<Record<Word, string>> & Record<Exclude<Word, `${stri
 const language = navigator.language || 'en'
 const english: Partial<Table> = { ...en }
 let table = english
-let translated = (_code: string, message: string) => message
+let ofServer = { refusal: (_code: string, message: string) => message, diagnosis: (text: string) => text }
 
 /** Takes the first of the browser's languages that has a table. English also stays if that cannot be loaded. */
 export async function chooseLanguage(): Promise<void> {
@@ -19,7 +19,7 @@ export async function chooseLanguage(): Promise<void> {
   const loaded = chosen === 'ko' ? await import('./ko').catch(() => undefined) : undefined
   if (!loaded) return
   table = loaded.ko
-  translated = loaded.refusal
+  ofServer = loaded
   document.documentElement.lang = 'ko'
 }
 
@@ -40,7 +40,10 @@ export function t(word: Word, holes: Holes = {}): string {
 }
 
 /** Returns a refusal of the server in the language of the page. */
-export const refusal = (code: string, message: string): string => translated(code, message)
+export const refusal = (code: string, message: string): string => ofServer.refusal(code, message)
+
+/** Returns what is wrong with the mail server or the directory, in the language of the page. */
+export const diagnosis = (text: string): string => harmless(ofServer.diagnosis(text))
 
 function shown(value: string | number | undefined): string {
   return typeof value === 'number' ? value.toLocaleString(language) : harmless(value ?? '')
