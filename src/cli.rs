@@ -9,6 +9,7 @@ mod cluster;
 mod encryption_key;
 mod group;
 mod key;
+mod korean;
 mod ldap;
 mod limit;
 mod lost;
@@ -37,6 +38,7 @@ use anyhow::Context;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 use onggi_base::config::reference;
+use onggi_client::language;
 
 #[derive(Debug, Parser)]
 #[command(name = "onggi", version = env!("ONGGI_VERSION"), about = "A self-hosted, S3-compatible object store")]
@@ -113,15 +115,19 @@ impl Cli {
     }
 
     async fn parse_and_run() -> ExitCode {
-        let parsed =
-            with_habits(Self::command()).try_get_matches().and_then(|matches| Self::from_arg_matches(&matches));
         let arguments: Vec<_> = std::env::args_os().collect();
+        if korean::is_translated(&arguments) {
+            language::follow_user();
+        }
+        let command = if language::is_korean() { korean::with_help(Self::command()) } else { Self::command() };
+        let parsed = with_habits(command).try_get_matches().and_then(|matches| Self::from_arg_matches(&matches));
         if let Some(start) = onggi_minio::Start::parse(&arguments, parsed.is_ok(), std::env::vars) {
             let served = async { server::run_as_minio(start?).await };
             return served.await.map_or_else(|error| onggi_client::output::fail(&error, false), |()| ExitCode::SUCCESS);
         }
         let cli = match parsed {
             Ok(cli) => cli,
+            Err(error) if language::is_korean() => return korean::misused(&error),
             Err(error) => return onggi_client::output::misused(&error),
         };
         let json = match &cli.command {

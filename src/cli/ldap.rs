@@ -5,6 +5,7 @@ use clap::Subcommand;
 
 use onggi_admin::message::ldap::{CheckLdap, CheckedLdap, LdapAccess, LdapPerson};
 use onggi_client::https::AdminClient;
+use onggi_client::language::{self, pick};
 use onggi_client::output;
 
 #[derive(Debug, Subcommand)]
@@ -23,31 +24,44 @@ pub async fn run(client: &AdminClient, command: LdapCommand, json: bool) -> Resu
         output::print_json(&checked)?;
     } else {
         for server in &checked.servers {
-            println!("{}: {}", server.url, server.problem.as_deref().unwrap_or("works"));
+            let problem = server.problem.as_deref().map(|problem| language::current().diagnosis(problem));
+            println!("{}: {}", server.url, problem.as_deref().unwrap_or(pick("works", "정상")));
         }
         if let Some(person) = &checked.person {
             print_person(person);
         }
     }
     if let Some(problem) = checked.problem {
-        bail!("{problem}");
+        bail!(language::current().diagnosis(&problem));
     }
     match (user, checked.person.map(|person| person.access)) {
-        (Some(user), None) => bail!("the directory has no `{user}` within `ldap.base` and `ldap.user_filter`"),
-        (_, Some(LdapAccess::Locked)) => bail!("the person is disabled or has expired in the directory"),
-        (_, Some(LdapAccess::NotAllowed)) => bail!("the person is in none of `ldap.allowed_groups`"),
+        (Some(user), None) => bail!(say!(
+            "the directory has no `{user}` within `ldap.base` and `ldap.user_filter`",
+            "디렉터리의 `ldap.base`와 `ldap.user_filter` 범위에 `{user}` 사용자가 없습니다"
+        )),
+        (_, Some(LdapAccess::Locked)) => bail!(pick(
+            "the person is disabled or has expired in the directory",
+            "디렉터리에서 사용 중지되었거나 만료된 사람입니다"
+        )),
+        (_, Some(LdapAccess::NotAllowed)) => bail!(pick(
+            "the person is in none of `ldap.allowed_groups`",
+            "`ldap.allowed_groups`의 어느 그룹에도 속하지 않은 사람입니다"
+        )),
         _ => {}
     }
-    ensure!(checked.servers.iter().all(|server| server.problem.is_none()), "not every server works");
+    ensure!(
+        checked.servers.iter().all(|server| server.problem.is_none()),
+        pick("not every server works", "정상이 아닌 서버가 있습니다")
+    );
     Ok(())
 }
 
 fn print_person(person: &LdapPerson) {
     println!("\nDN:     {}", person.dn);
-    println!("Name:   {}", person.name);
-    println!("Mail:   {}", person.mail.as_deref().unwrap_or("none"));
-    println!("Groups: {}", person.groups.join(", "));
-    println!("Teams:  {}", person.teams.join(", "));
-    println!("Admin:  {}", output::yes_no(person.access == LdapAccess::Admin));
-    println!("User:   {}", person.user.as_deref().unwrap_or("none yet"));
+    println!("{}", say!("Name:   {}", "이름:   {}", person.name));
+    println!("{}", say!("Mail:   {}", "메일:   {}", person.mail.as_deref().unwrap_or(pick("none", "없음"))));
+    println!("{}", say!("Groups: {}", "그룹:   {}", person.groups.join(", ")));
+    println!("{}", say!("Teams:  {}", "팀:     {}", person.teams.join(", ")));
+    println!("{}", say!("Admin:  {}", "관리자: {}", output::yes_no(person.access == LdapAccess::Admin)));
+    println!("{}", say!("User:   {}", "사용자: {}", person.user.as_deref().unwrap_or(pick("none yet", "아직 없음"))));
 }

@@ -4,6 +4,7 @@ use anyhow::Result;
 use clap::Args;
 use onggi_admin::message::{RateLimit, RateLimitKind, RateLimits, SetRateLimit, Users};
 use onggi_client::https::AdminClient;
+use onggi_client::language::pick;
 use onggi_client::output;
 use onggi_services::accounts::user_name;
 
@@ -71,6 +72,7 @@ fn print_limits(limits: Vec<RateLimit>, json: bool) -> Result<()> {
         vec![kind.to_owned(), limit.name.clone(), requests, output::quota(limit.bytes_per_second)]
     };
     let rows: Vec<_> = limits.iter().map(row).collect();
-    print!("{}", output::table(&["KIND", "NAME", "REQUESTS/S", "BYTES/S"], &rows));
+    let headings = pick(["KIND", "NAME", "REQUESTS/S", "BYTES/S"], ["종류", "이름", "요청/초", "바이트/초"]);
+    print!("{}", output::table(&headings, &rows));
     Ok(())
 }

@@ -6,6 +6,7 @@ use onggi_admin::message::mail::{Addressee, Invite, Invited, MailStatus};
 use onggi_base::config::setting::{ByteSize, Setting};
 use onggi_base::percent::segment;
 use onggi_client::https::AdminClient;
+use onggi_client::language::{self, pick};
 use onggi_client::output;
 
 #[derive(Debug, Subcommand)]
@@ -44,7 +45,13 @@ pub async fn run(client: &AdminClient, endpoint: &str, command: MailCommand, jso
         MailCommand::Status => print_status(&client.get::<MailStatus>("/mail").await?, json),
         MailCommand::Test { address } => {
             let _: Addressee = client.post("/mail/test", &Addressee { address: Some(address.clone()) }).await?;
-            output::done(json, &format!("the mail server has taken a mail for {address}"))
+            output::done(
+                json,
+                &say!(
+                    "the mail server has taken a mail for {address}",
+                    "메일 서버가 {address} 앞으로 보낸 메일을 받았습니다"
+                ),
+            )
         }
         MailCommand::Invite { address, name, admin, quota, language } => {
             let request = Invite { address, name, admin, quota_bytes: quota.map(|quota| quota.0), language };
@@ -55,8 +62,21 @@ pub async fn run(client: &AdminClient, endpoint: &str, command: MailCommand, jso
                 return output::print_json(&Invited { name, link });
             }
             match link {
-                Some(link) => println!("user {name} is invited; there is no mail server, so pass this link on: {link}"),
-                None => println!("user {name} is invited; the link is being mailed to {}", request.address),
+                Some(link) => println!(
+                    "{}",
+                    say!(
+                        "user {name} is invited; there is no mail server, so pass this link on: {link}",
+                        "{name} 님을 초대했습니다. 메일 서버가 없으니 이 링크를 전달하세요: {link}"
+                    )
+                ),
+                None => println!(
+                    "{}",
+                    say!(
+                        "user {name} is invited; the link is being mailed to {}",
+                        "{name} 님을 초대했습니다. {} 주소로 링크를 보냅니다",
+                        request.address
+                    )
+                ),
             }
             Ok(())
         }
@@ -81,18 +101,32 @@ fn print_status(status: &MailStatus, json: bool) -> Result<()> {
     if json {
         return output::print_json(status);
     }
-    println!("server    {}", status.server.as_deref().unwrap_or("none: set `mail.server`"));
-    println!("sent      {}", status.sent);
+    println!(
+        "{}",
+        say!(
+            "server    {}",
+            "서버      {}",
+            status.server.as_deref().unwrap_or(pick("none: set `mail.server`", "없음: `mail.server`를 설정하세요"))
+        )
+    );
+    println!("{}", say!("sent      {}", "전송      {}", status.sent));
     match status.late_seconds {
-        0 => println!("waiting   {}", status.waiting),
-        late => println!("waiting   {}, the oldest for {late} s", status.waiting),
+        0 => println!("{}", say!("waiting   {}", "대기      {}", status.waiting)),
+        late => println!(
+            "{}",
+            say!(
+                "waiting   {}, the oldest for {late} s",
+                "대기      {}, 가장 오래된 메일은 {late}초째",
+                status.waiting
+            )
+        ),
     }
     if let Some(problem) = &status.problem {
-        println!("problem   {problem}");
+        println!("{}", say!("problem   {}", "문제      {}", language::current().diagnosis(problem)));
     }
-    println!("refused   {}", status.refused);
+    println!("{}", say!("refused   {}", "거부      {}", status.refused));
     for refusal in &status.refusals {
-        println!("          {} {}", output::time(refusal.time_ms), refusal.problem);
+        println!("          {} {}", output::time(refusal.time_ms), language::current().diagnosis(&refusal.problem));
     }
     Ok(())
 }

@@ -5,6 +5,7 @@ use clap::{Args, Subcommand};
 use onggi_admin::message::second_factor::{RequireFactor, SecondFactors, UserFactors};
 use onggi_base::percent::segment;
 use onggi_client::https::AdminClient;
+use onggi_client::language::pick;
 use onggi_client::output;
 
 #[derive(Debug, Subcommand)]
@@ -36,20 +37,26 @@ pub async fn run(client: &AdminClient, command: FactorCommand, json: bool) -> Re
         FactorCommand::Waive(whom) => require(client, whom, false, json).await,
         FactorCommand::Reset { name } => {
             client.delete(&path_of(&name)).await?;
-            output::done(json, &format!("user {name} has no second factor now"))
+            output::done(
+                json,
+                &say!("user {name} has no second factor now", "{name} 사용자의 2단계 인증 수단을 모두 제거했습니다"),
+            )
         }
     }
 }
 
 async fn require(client: &AdminClient, whom: Whom, required: bool, json: bool) -> Result<()> {
     let (path, who) = match whom {
-        Whom { name: Some(name), all: false } => (path_of(&name), format!("user {name}")),
-        _ => ("/second-factor".to_owned(), "everybody".to_owned()),
+        Whom { name: Some(name), all: false } => (path_of(&name), say!("user {name}", "{name} 사용자")),
+        _ => ("/second-factor".to_owned(), pick("everybody", "모든 사용자").to_owned()),
     };
     let _: RequireFactor = client.patch(&path, &RequireFactor { required }).await?;
     let sentence = match required {
-        true => format!("{who} must have a second factor"),
-        false => format!("the demand that {who} has a second factor was taken back"),
+        true => say!("{who} must have a second factor", "{who}에게 2단계 인증이 필수입니다"),
+        false => say!(
+            "the demand that {who} has a second factor was taken back",
+            "{who}에 대한 2단계 인증 요구를 해제했습니다"
+        ),
     };
     output::done(json, &sentence)
 }
@@ -72,6 +79,10 @@ fn print_factors(factors: &SecondFactors, json: bool) -> Result<()> {
         ]
     };
     let rows: Vec<_> = factors.users.iter().map(row).collect();
-    print!("{}", output::table(&["NAME", "REQUIRED", "APP", "PASSKEYS", "RECOVERY CODES"], &rows));
+    let headings = pick(
+        ["NAME", "REQUIRED", "APP", "PASSKEYS", "RECOVERY CODES"],
+        ["이름", "필수", "인증 앱", "패스키", "복구 코드"],
+    );
+    print!("{}", output::table(&headings, &rows));
     Ok(())
 }

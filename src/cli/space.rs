@@ -7,6 +7,7 @@ use onggi_admin::message::space::{CreateSpace, Space, SpaceMember, SpaceMembers,
 use onggi_base::config::setting::{ByteSize, Setting};
 use onggi_base::percent::segment;
 use onggi_client::https::AdminClient;
+use onggi_client::language::pick;
 use onggi_client::output;
 
 use crate::cli::user::{Quota, parse_quota};
@@ -102,11 +103,14 @@ pub async fn run(client: &AdminClient, command: SpaceCommand, json: bool) -> Res
         SpaceCommand::Remove { name, member, team } => {
             let kind = if team { "teams" } else { "members" };
             client.delete(&format!("{}/{kind}/{}", path(&name), segment(&member))).await?;
-            output::done(json, &format!("{member} was removed from space {name}"))
+            output::done(
+                json,
+                &say!("{member} was removed from space {name}", "{name} 팀 공간에서 {member} 구성원을 제외했습니다"),
+            )
         }
         SpaceCommand::Delete { name, with_files } => {
             client.delete(&format!("{}?with_files={with_files}", path(&name))).await?;
-            output::done(json, &format!("space {name} was deleted"))
+            output::done(json, &say!("space {name} was deleted", "{name} 팀 공간을 삭제했습니다"))
         }
     }
 }
@@ -122,7 +126,9 @@ fn print_spaces(spaces: &[Space]) -> Result<()> {
         ]
     };
     let rows: Vec<_> = spaces.iter().map(row).collect();
-    print!("{}", output::table(&["NAME", "ENABLED", "USED", "QUOTA", "CREATED"], &rows));
+    let headings =
+        pick(["NAME", "ENABLED", "USED", "QUOTA", "CREATED"], ["이름", "사용 중", "사용량", "할당량", "만든 날짜"]);
+    print!("{}", output::table(&headings, &rows));
     Ok(())
 }
 
@@ -132,6 +138,7 @@ fn print_members(members: &[SpaceMember]) -> Result<()> {
         vec![member.name.clone(), kind.to_owned(), format!("{:?}", member.role).to_lowercase()]
     };
     let rows: Vec<_> = members.iter().map(row).collect();
-    print!("{}", output::table(&["MEMBER", "TYPE", "ROLE"], &rows));
+    let headings = pick(["MEMBER", "TYPE", "ROLE"], ["구성원", "종류", "권한"]);
+    print!("{}", output::table(&headings, &rows));
     Ok(())
 }

@@ -6,6 +6,7 @@ use clap::Subcommand;
 use onggi_admin::message::{AddTeamMember, CreateTeam, Team, TeamMember, TeamMembers, Teams};
 use onggi_base::percent::segment;
 use onggi_client::https::AdminClient;
+use onggi_client::language::pick;
 use onggi_client::output;
 
 #[derive(Debug, Subcommand)]
@@ -40,15 +41,15 @@ pub async fn run(client: &AdminClient, command: TeamCommand, json: bool) -> Resu
         }
         TeamCommand::Add { name, user } => {
             let member: TeamMember = client.post(&format!("{}/members", path(&name)), &AddTeamMember { user }).await?;
-            output::done(json, &format!("{} is in team {name}", member.user))
+            output::done(json, &say!("{} is in team {name}", "{} 님은 {name} 팀의 구성원입니다", member.user))
         }
         TeamCommand::Remove { name, user } => {
             client.delete(&format!("{}/members/{}", path(&name), segment(&user))).await?;
-            output::done(json, &format!("{user} was removed from team {name}"))
+            output::done(json, &say!("{user} was removed from team {name}", "{user} 님을 {name} 팀에서 제외했습니다"))
         }
         TeamCommand::Delete { name } => {
             client.delete(&path(&name)).await?;
-            output::done(json, &format!("team {name} was deleted"))
+            output::done(json, &say!("team {name} was deleted", "{name} 팀을 삭제했습니다"))
         }
     }
 }
@@ -63,7 +64,8 @@ fn print_teams(teams: &[Team]) -> Result<()> {
         ]
     };
     let rows: Vec<_> = teams.iter().map(row).collect();
-    print!("{}", output::table(&["NAME", "MEMBERS", "FROM GROUP", "CREATED"], &rows));
+    let headings = pick(["NAME", "MEMBERS", "FROM GROUP", "CREATED"], ["이름", "구성원", "그룹 연동", "만든 날짜"]);
+    print!("{}", output::table(&headings, &rows));
     Ok(())
 }
 
@@ -72,6 +74,7 @@ fn print_members(members: &[TeamMember]) -> Result<()> {
         vec![member.user.clone(), output::yes_no(member.enabled), output::yes_no(member.from_group)]
     };
     let rows: Vec<_> = members.iter().map(row).collect();
-    print!("{}", output::table(&["USER", "ENABLED", "FROM GROUP"], &rows));
+    let headings = pick(["USER", "ENABLED", "FROM GROUP"], ["사용자", "사용 중", "그룹 연동"]);
+    print!("{}", output::table(&headings, &rows));
     Ok(())
 }

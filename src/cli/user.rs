@@ -7,8 +7,8 @@ use clap::Subcommand;
 use onggi_admin::message::{CreateUser, HandOver, Handover, RateLimitKind, UpdateUser, User, Users};
 use onggi_base::config::setting::{ByteSize, Setting};
 use onggi_base::percent::segment;
-use onggi_base::text::counted;
 use onggi_client::https::AdminClient;
+use onggi_client::language::{self, pick};
 use onggi_client::{output, password};
 use onggi_cluster::id::UserId;
 use onggi_services::account_id;
@@ -124,8 +124,12 @@ pub async fn run(client: &AdminClient, command: UserCommand, json: bool) -> Resu
             // Sent only when it is set, because nodes of older releases ignore it.
             let query = if with_files { "?with_files=true" } else { "" };
             client.delete(&format!("/users/{}{query}", segment(&name))).await?;
-            let files = if with_files { " with all files and buckets" } else { "" };
-            output::done(json, &format!("user {name} was deleted{files}"))
+            let files = if with_files {
+                pick(" with all files and buckets", " 모든 파일 및 버킷과 함께")
+            } else {
+                ""
+            };
+            output::done(json, &say!("user {name} was deleted{files}", "{name} 사용자를{files} 삭제했습니다"))
         }
     }
 }
@@ -136,25 +140,35 @@ async fn hand_over(client: &AdminClient, name: &str, to: String, json: bool) -> 
     loop {
         let now: Handover = client.post(&path, &request).await?;
         if let Some(problem) = now.problem {
-            bail!(
+            let problem = language::current().diagnosis(&problem);
+            bail!(say!(
                 "{problem}; user {name} is disabled, but nothing was deleted. Run the same command again to continue, or \
-                 `onggi admin user enable` to cancel"
-            );
+                 `onggi admin user enable` to cancel",
+                "{problem}. {name} 사용자는 사용 중지되었지만 아무것도 삭제되지 않았습니다. 계속하려면 같은 명령을 \
+                 다시 실행하고, 취소하려면 `onggi admin user enable`을 실행하세요"
+            ));
         }
         if now.done {
             let (to, folder) = (&request.to, &now.folder);
             return output::done(
                 json,
-                &format!("user {name} was deleted; the files are in `{folder}` in {to}'s drive"),
+                &say!(
+                    "user {name} was deleted; the files are in `{folder}` in {to}'s drive",
+                    "{name} 사용자를 삭제했습니다. 파일은 {to}의 드라이브 `{folder}`에 있습니다"
+                ),
             );
         }
         if std::io::stderr().is_terminal() {
             eprintln!(
-                "copied {} of {}, {} of {}",
-                now.files_done,
-                counted(now.files, "file", "files"),
-                output::bytes(now.bytes_done),
-                output::bytes(now.bytes)
+                "{}",
+                say!(
+                    "copied {} of {}, {} of {}",
+                    "{1} 중 {0}개, {3} 중 {2} 복사함",
+                    now.files_done,
+                    output::files(now.files),
+                    output::bytes(now.bytes_done),
+                    output::bytes(now.bytes)
+                )
             );
         }
     }
@@ -184,6 +198,10 @@ fn print_users(users: Vec<User>, json: bool) -> Result<()> {
         ]
     };
     let rows: Vec<_> = users.iter().map(row).collect();
-    print!("{}", output::table(&["NAME", "ACCOUNT", "ENABLED", "ADMIN", "QUOTA", "CREATED"], &rows));
+    let headings = pick(
+        ["NAME", "ACCOUNT", "ENABLED", "ADMIN", "QUOTA", "CREATED"],
+        ["이름", "계정", "사용 중", "관리자", "할당량", "만든 날짜"],
+    );
+    print!("{}", output::table(&headings, &rows));
     Ok(())
 }

@@ -36,10 +36,11 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::connection::ConnectionArguments;
+use crate::language::{self, pick};
 
 /// An error response of the server. Programs check its `code`.
 #[derive(Debug, thiserror::Error)]
-#[error("{message} ({code})")]
+#[error("{} ({})", language::current().refusal(.code, .message), .code)]
 pub struct Refused {
     pub status: StatusCode,
     pub code: String,
@@ -55,7 +56,8 @@ impl Refused {
         let fields = answer.get_mut("error").map(Value::take).unwrap_or_default();
         let text = |name: &str| fields[name].as_str().map(str::to_owned);
         let code = text("code").unwrap_or_else(|| status.as_u16().to_string());
-        let message = text("message").unwrap_or_else(|| format!("the server responded with {status}"));
+        let message = text("message")
+            .unwrap_or_else(|| say!("the server responded with {status}", "서버가 {status} 상태로 응답했습니다"));
         Self { status, code, message, fields }
     }
 }
@@ -131,12 +133,14 @@ fn refused_certificate<'a>(error: &'a (dyn std::error::Error + 'static)) -> Opti
 
 fn advice(why: &CertificateError) -> Option<&'static str> {
     match why {
-        CertificateError::UnknownIssuer => Some(
+        CertificateError::UnknownIssuer => Some(pick(
             "the node uses its own certificate authority: copy the file that `onggi admin ca` prints there, and name the copy with --ca; on its machine, name a disk that works with --data-dir",
-        ),
-        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-            Some("connect to the node by one of these names, or add this name to `tls.names` in its configuration")
-        }
+            "노드가 자체 인증 기관을 씁니다. 노드에서 `onggi admin ca`가 알려 주는 파일을 복사해 --ca로 지정하세요. 노드의 장비에서는 --data-dir로 정상 디스크를 지정하세요",
+        )),
+        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => Some(pick(
+            "connect to the node by one of these names, or add this name to `tls.names` in its configuration",
+            "이 이름 중 하나로 노드에 연결하거나, 노드 설정의 `tls.names`에 이 이름을 추가하세요",
+        )),
         _ => None,
     }
 }
@@ -146,8 +150,6 @@ fn advice(why: &CertificateError) -> Option<&'static str> {
 
 /// Limit for a request and its whole response. Every admin operation takes less.
 const TIMEOUT: Duration = Duration::from_secs(60);
-
-const ANOTHER_DISK: &str = "if that disk has failed, name another one of the machine with --data-dir";
 
 /// Enough for a list of a million users.
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
@@ -167,21 +169,32 @@ pub fn whole(body: impl Into<Bytes>) -> AnyBody {
 impl AdminClient {
     pub fn new(connection: &ConnectionArguments) -> Result<Self> {
         let endpoint = connection.endpoint.trim_end_matches('/').to_string();
-        let uri: Uri = endpoint.parse().with_context(|| format!("--endpoint: `{endpoint}` is not a URL"))?;
+        let uri: Uri = endpoint.parse().with_context(|| {
+            say!("--endpoint: `{endpoint}` is not a URL", "--endpoint: URL이 아닙니다: `{endpoint}`")
+        })?;
         if uri.scheme_str() != Some("https") {
-            bail!("--endpoint: `{endpoint}` must begin with https://, because the admin API is only served over TLS");
+            bail!(say!(
+                "--endpoint: `{endpoint}` must begin with https://, because the admin API is only served over TLS",
+                "--endpoint: 관리 API는 TLS로만 제공되므로 `{endpoint}` 주소는 https://로 시작해야 합니다"
+            ));
         }
         let data_dir = &connection.data_dir;
+        let another_disk = pick(
+            "if that disk has failed, name another one of the machine with --data-dir",
+            "그 디스크가 고장 났다면 --data-dir로 이 장비의 다른 디스크를 지정하세요",
+        );
         let or_another_disk = |error: anyhow::Error| match has_failed(data_dir) {
-            true => anyhow!("{error:#}; {ANOTHER_DISK}"),
+            true => anyhow!("{error:#}; {another_disk}"),
             false => error,
         };
         let credentials = root_credentials::find(data_dir).map_err(or_another_disk)?.ok_or_else(|| {
-            anyhow!(
-                "no credentials found: set ONGGI_ROOT_ACCESS_KEY and ONGGI_ROOT_SECRET_KEY to an access key of an admin user, \
-                 or set --data-dir to the node's data directory (currently {}); {ANOTHER_DISK}",
+            anyhow!(say!(
+                "no credentials found: set ONGGI_ROOT_ACCESS_KEY and ONGGI_ROOT_SECRET_KEY to an access key of an \
+                 admin user, or set --data-dir to the node's data directory (currently {}); {another_disk}",
+                "자격 증명이 없습니다. ONGGI_ROOT_ACCESS_KEY와 ONGGI_ROOT_SECRET_KEY에 관리자의 액세스 키를 \
+                 설정하거나, --data-dir로 노드의 데이터 디렉터리를 지정하세요(현재 {}). {another_disk}",
                 data_dir.display()
-            )
+            ))
         })?;
         let http = client(authority(connection.ca.clone(), data_dir).as_deref()).map_err(or_another_disk)?;
         Ok(Self { endpoint, credentials, http })
@@ -221,10 +234,14 @@ impl AdminClient {
         };
         let (status, body) = tokio::time::timeout(TIMEOUT, exchange)
             .await
-            .map_err(|_| anyhow!("no response within {} s", TIMEOUT.as_secs()))
+            .map_err(|_| anyhow!(say!("no response within {} s", "{}초 안에 응답이 없습니다", TIMEOUT.as_secs())))
             .and_then(|result| result)
             .with_context(|| {
-                format!("cannot connect to {}: is the node running, and is this its web address?", self.endpoint)
+                say!(
+                    "cannot connect to {}: is the node running, and is this its web address?",
+                    "{}에 연결할 수 없습니다. 노드가 실행 중인지, 노드의 웹 주소가 맞는지 확인하세요",
+                    self.endpoint
+                )
             })?;
         if status.is_success() { Ok(body) } else { Err(Refused::of(status, &body).into()) }
     }
@@ -287,5 +304,8 @@ pub fn sign_request<B>(
 }
 
 fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
-    serde_json::from_slice(body).context("cannot parse the node's response; is it running another version of onggi?")
+    serde_json::from_slice(body).context(pick(
+        "cannot parse the node's response; is it running another version of onggi?",
+        "노드의 응답을 해석할 수 없습니다. onggi 버전이 다른지 확인하세요",
+    ))
 }

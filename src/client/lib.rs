@@ -1,6 +1,8 @@
-//! What the commands share: the connection to a node or to another S3 store, passwords, output and progress.
+//! What the commands share: the connection to a node or to another S3 store, passwords, language, output and progress.
 
-// Declared first, because the other modules use its `print!` and `println!` macros.
+// Declared first, because the other modules use their macros.
+#[macro_use]
+pub mod language;
 #[macro_use]
 pub mod output;
 

@@ -11,12 +11,15 @@ use std::process::ExitCode;
 use anyhow::Result;
 use onggi_base::config::ConfigError;
 use onggi_base::config::setting::{ByteSize, Setting};
+use onggi_base::text::counted;
 use serde::Serialize;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::macros::format_description;
+use unicode_width::UnicodeWidthStr;
 
 use crate::https::Refused;
+use crate::language::pick;
 
 #[macro_export]
 macro_rules! print {
@@ -122,10 +125,14 @@ pub fn error_json(error: &anyhow::Error) -> Value {
     fields.into()
 }
 
+/// Returns whether the command line has `--json`, without parsing it.
+pub fn is_json_asked() -> bool {
+    std::env::args_os().take_while(|argument| argument != "--").any(|argument| argument == "--json")
+}
+
 /// Reports a command line that cannot be parsed, or prints the help that it asks for.
 pub fn misused(error: &clap::Error) -> ExitCode {
-    let is_json = std::env::args_os().take_while(|argument| argument != "--").any(|argument| argument == "--json");
-    if error.use_stderr() && is_json {
+    if error.use_stderr() && is_json_asked() {
         let text = error.render().to_string();
         eprintln!(
             "{}",
@@ -154,16 +161,17 @@ pub fn done(json: bool, sentence: &str) -> Result<()> {
     }
 }
 
-/// Formats a table whose columns are as wide as their widest cell. The last column is not padded.
+/// Formats a table whose columns are as wide as their widest cell is at a terminal. The last column is not padded.
 pub fn table(header: &[&str], rows: &[Vec<String>]) -> String {
     let rows: Vec<Vec<String>> = rows.iter().map(|row| row.iter().map(|cell| escaped(cell, false)).collect()).collect();
     let width = |column: usize| {
-        let cells = rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count());
-        cells.chain([header[column].len()]).max().unwrap_or(0)
+        let cells = rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.width());
+        cells.chain([header[column].width()]).max().unwrap_or(0)
     };
     let widths: Vec<usize> = (0..header.len()).map(width).collect();
     let line = |cells: Vec<&str>| {
-        let padded = cells.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
+        let padded =
+            cells.iter().zip(&widths).map(|(cell, width)| format!("{cell}{}", " ".repeat(width - cell.width())));
         padded.collect::<Vec<_>>().join("  ").trim_end().to_string() + "\n"
     };
     let body = rows.iter().map(|row| line(row.iter().map(String::as_str).collect()));
@@ -185,12 +193,16 @@ pub fn bytes(count: u64) -> String {
     }
 }
 
+pub fn files(count: u64) -> String {
+    pick(counted(count, "file", "files"), format!("파일 {count}개"))
+}
+
 pub fn quota(quota_bytes: Option<u64>) -> String {
     quota_bytes.map_or("none".into(), |bytes| ByteSize(bytes).text())
 }
 
 pub fn yes_no(truth: bool) -> String {
-    if truth { "yes".into() } else { "no".into() }
+    String::from(if truth { pick("yes", "예") } else { pick("no", "아니요") })
 }
 
 pub fn time(unix_ms: u64) -> String {
@@ -212,9 +224,10 @@ mod tests {
         expect![[r#"
             NAME  ADMIN  QUOTA
             root  yes    none
-            옹기    no     5GiB
+            옹기  no     5GiB
         "#]]
         .assert_eq(&table(&["NAME", "ADMIN", "QUOTA"], &rows));
+        assert_eq!(table(&["사용자", "앱"], &[vec!["ana".into(), "예".into()]]), "사용자  앱\nana     예\n");
     }
 
     #[test]

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use clap::Args;
 use http::{HeaderMap, Method};
 use onggi_client::https::{authority, working_data_dir};
+use onggi_client::language::{self, pick};
 use onggi_client::{output, password};
 use serde_json::Value;
 
@@ -51,8 +52,14 @@ pub fn home(given: Option<PathBuf>) -> Result<PathBuf> {
         configuration.or_else(|| std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".config")))
     };
     let home = given.or_else(|| of_user().map(|folder| folder.join("onggi-drive")));
-    let home = home.ok_or_else(|| anyhow!("there is no directory for the sign-in: set HOME or ONGGI_DRIVE_HOME"))?;
-    std::fs::create_dir_all(&home).with_context(|| format!("cannot create {}", home.display()))?;
+    let home = home.ok_or_else(|| {
+        anyhow!(pick(
+            "there is no directory for the sign-in: set HOME or ONGGI_DRIVE_HOME",
+            "로그인 정보를 둘 디렉터리가 없습니다. HOME 또는 ONGGI_DRIVE_HOME을 설정하세요"
+        ))
+    })?;
+    std::fs::create_dir_all(&home)
+        .with_context(|| say!("cannot create {}", "{} 폴더를 만들 수 없습니다", home.display()))?;
     Ok(home)
 }
 
@@ -62,7 +69,10 @@ pub fn client_without_tokens(home: &Path, who: UserAtServer) -> Result<DriveClie
     let authority = authority(ca, &working_data_dir(data_dir)).map(std::path::absolute).transpose();
     let sign_in = SignIn {
         endpoint: endpoint.trim_end_matches('/').to_owned(),
-        authority: authority.context("cannot resolve the path of the certificate authority")?,
+        authority: authority.context(pick(
+            "cannot resolve the path of the certificate authority",
+            "인증 기관 파일의 경로를 확인할 수 없습니다",
+        ))?,
         user,
         access_token: String::new(),
         refresh_token: String::new(),
@@ -87,9 +97,15 @@ pub async fn login(home: &Path, arguments: LoginArguments, json: bool) -> Result
     }
     if !is_in {
         let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
-        bail!("{}", answer["error_description"].as_str().unwrap_or("the server refused the sign-in"));
+        let message = answer["error_description"]
+            .as_str()
+            .unwrap_or(pick("the server refused the sign-in", "서버가 로그인을 거부했습니다"));
+        bail!(language::current().refusal(answer["error"].as_str().unwrap_or_default(), message));
     }
-    let tokens = || serde_json::from_slice::<Tokens>(&body).context("the server's response contains no token");
+    let tokens = || {
+        serde_json::from_slice::<Tokens>(&body)
+            .context(pick("the server's response contains no token", "서버의 응답에 토큰이 없습니다"))
+    };
     client.keep(tokens()?)?;
     // Synced folders remember their user, so the name is kept as the server spells it.
     let account: Value = client.json(Method::GET, "/account", HeaderMap::new(), Bytes::new()).await?;
@@ -97,7 +113,7 @@ pub async fn login(home: &Path, arguments: LoginArguments, json: bool) -> Result
     if user != client.user() {
         DriveClient::new(home, SignIn { user: user.to_owned(), ..client.sign_in() })?.keep(tokens()?)?;
     }
-    output::done(json, &format!("signed in as {user}"))
+    output::done(json, &say!("signed in as {user}", "{user} 계정으로 로그인했습니다"))
 }
 
 /// Returns whether the server has agreed, and its answer.
@@ -116,7 +132,7 @@ pub async fn logout(client: &DriveClient, json: bool) -> Result<()> {
     let token = client.sign_in().refresh_token;
     client.token("/oauth2/revoke", &[("token", &token)]).await?;
     client.forget()?;
-    output::done(json, "signed out")
+    output::done(json, pick("signed out", "로그아웃했습니다"))
 }
 
 pub async fn show(client: &DriveClient, json: bool) -> Result<()> {
@@ -125,16 +141,23 @@ pub async fn show(client: &DriveClient, json: bool) -> Result<()> {
         return output::print_json(&account);
     }
     let bytes = |name: &str| output::bytes(account["quota"][name].as_u64().unwrap_or(0));
-    println!("{} at {}", account["user"].as_str().unwrap_or(client.user()), client.endpoint());
     println!(
-        "{} used: files {}, earlier versions {}, trash {}",
-        bytes("used"),
-        bytes("live"),
-        bytes("versions"),
-        bytes("trash")
+        "{}",
+        say!("{} at {}", "{} (서버 {})", account["user"].as_str().unwrap_or(client.user()), client.endpoint())
+    );
+    println!(
+        "{}",
+        say!(
+            "{} used: files {}, earlier versions {}, trash {}",
+            "{} 사용: 파일 {}, 이전 버전 {}, 휴지통 {}",
+            bytes("used"),
+            bytes("live"),
+            bytes("versions"),
+            bytes("trash")
+        )
     );
     if let Some(limit) = account["quota"]["limit"].as_u64() {
-        println!("quota {}", output::bytes(limit));
+        println!("{}", say!("quota {}", "할당량 {}", output::bytes(limit)));
     }
     Ok(())
 }

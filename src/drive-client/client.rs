@@ -14,6 +14,7 @@ use hyper::body::{Body as _, Incoming};
 use onggi_base::percent::segment;
 use onggi_base::private_file;
 use onggi_client::https::{self, HttpsClient, causes};
+use onggi_client::language::pick;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -60,16 +61,26 @@ pub fn is_refused(error: &anyhow::Error, code: &str) -> bool {
 /// A failed transfer. A retry may succeed.
 #[derive(Debug, thiserror::Error)]
 pub enum NoAnswer {
-    #[error("cannot connect to {0}")]
+    #[error("{}", cannot_connect(.0))]
     Unreachable(String),
-    #[error("the connection was interrupted")]
+    #[error("{}", pick("the connection was interrupted", "연결이 끊어졌습니다"))]
     BrokenOff,
-    #[error("the received data does not match the file")]
+    #[error("{}", pick("the received data does not match the file", "받은 데이터가 파일과 일치하지 않습니다"))]
     Damaged,
 }
 
+fn cannot_connect(endpoint: &str) -> String {
+    say!("cannot connect to {endpoint}", "{endpoint}에 연결할 수 없습니다")
+}
+
 #[derive(Debug, thiserror::Error)]
-#[error("you are signed out: run `onggi drive login` to sign in again")]
+#[error(
+    "{}",
+    pick(
+        "you are signed out: run `onggi drive login` to sign in again",
+        "로그아웃되었습니다. `onggi drive login`으로 다시 로그인하세요"
+    )
+)]
 pub struct SignedOut;
 
 #[derive(Deserialize)]
@@ -84,9 +95,16 @@ impl DriveClient {
     }
 
     pub fn new(home: &Path, sign_in: SignIn) -> Result<Self> {
-        let uri: Uri = sign_in.endpoint.parse().with_context(|| format!("`{}` is not a URL", sign_in.endpoint))?;
+        let uri: Uri = sign_in
+            .endpoint
+            .parse()
+            .with_context(|| say!("`{}` is not a URL", "URL이 아닙니다: `{}`", sign_in.endpoint))?;
         if uri.scheme_str() != Some("https") {
-            bail!("`{}` must begin with https://, because drives are only served over TLS", sign_in.endpoint);
+            bail!(say!(
+                "`{}` must begin with https://, because drives are only served over TLS",
+                "드라이브는 TLS로만 제공되므로 `{}` 주소는 https://로 시작해야 합니다",
+                sign_in.endpoint
+            ));
         }
         let http = https::client(sign_in.authority.as_deref())?;
         Ok(Self {
@@ -209,7 +227,9 @@ impl DriveClient {
 
     async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<Response<Incoming>> {
         let answer = tokio::time::timeout(ANSWER_TIMEOUT, self.http.request(request)).await;
-        let answer = answer.map_err(|_| anyhow!("no response within {} s", ANSWER_TIMEOUT.as_secs()));
+        let answer = answer.map_err(|_| {
+            anyhow!(say!("no response within {} s", "{}초 안에 응답이 없습니다", ANSWER_TIMEOUT.as_secs()))
+        });
         let answer = answer.and_then(|answer| answer.map_err(|error| anyhow!(causes(&error))));
         answer.map_err(|error| error.context(NoAnswer::Unreachable(self.endpoint.clone())))
     }
@@ -256,20 +276,31 @@ impl DriveClient {
             kept.refresh_token = refresh_token;
         }
         private_file::replace(&self.file, &serde_json::to_string_pretty(&kept)?)
-            .with_context(|| format!("cannot write {}", self.file.display()))?;
+            .with_context(|| say!("cannot write {}", "{}에 쓸 수 없습니다", self.file.display()))?;
         *self.sign_in.lock() = kept;
         Ok(tokens.access_token)
     }
 
     pub fn forget(&self) -> Result<()> {
-        std::fs::remove_file(&self.file).with_context(|| format!("cannot remove {}", self.file.display()))
+        std::fs::remove_file(&self.file)
+            .with_context(|| say!("cannot remove {}", "{} 파일을 삭제할 수 없습니다", self.file.display()))
     }
 }
 
 fn read_sign_in(file: &Path) -> Result<SignIn> {
-    let text = std::fs::read(file).map_err(|_| anyhow!("you are not signed in: run `onggi drive login`"))?;
-    serde_json::from_slice(&text)
-        .with_context(|| format!("cannot read the sign-in in {}: run `onggi drive login` again", file.display()))
+    let text = std::fs::read(file).map_err(|_| {
+        anyhow!(pick(
+            "you are not signed in: run `onggi drive login`",
+            "로그인하지 않았습니다. `onggi drive login`을 실행하세요"
+        ))
+    })?;
+    serde_json::from_slice(&text).with_context(|| {
+        say!(
+            "cannot read the sign-in in {}: run `onggi drive login` again",
+            "{}의 로그인 정보를 읽을 수 없습니다. `onggi drive login`을 다시 실행하세요",
+            file.display()
+        )
+    })
 }
 
 pub async fn whole(response: Response<Incoming>) -> Result<Bytes> {
@@ -278,7 +309,10 @@ pub async fn whole(response: Response<Incoming>) -> Result<Bytes> {
 }
 
 pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
-    serde_json::from_slice(body).context("cannot parse the server's response; is it running another version of onggi?")
+    serde_json::from_slice(body).context(pick(
+        "cannot parse the server's response; is it running another version of onggi?",
+        "서버의 응답을 해석할 수 없습니다. onggi 버전이 다른지 확인하세요",
+    ))
 }
 
 async fn checked(response: Response<Incoming>) -> Result<Response<Incoming>> {

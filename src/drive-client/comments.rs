@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use clap::Args;
+use onggi_client::language::pick;
 use onggi_client::output;
 use serde_json::{Value, json};
 
@@ -35,10 +36,17 @@ pub async fn write(client: &DriveClient, arguments: CommentArguments, json: bool
     if json {
         return output::print_json(&written);
     }
-    println!("comment {} was saved", text(&written["comment"]));
+    println!("{}", say!("comment {} was saved", "{}번 댓글을 저장했습니다", text(&written["comment"])));
     let names: Vec<String> = written["not_notified"].as_array().into_iter().flatten().map(text).collect();
     if !names.is_empty() {
-        eprintln!("not notified: {} (check the names, and who may see the file)", names.join(", "));
+        eprintln!(
+            "{}",
+            say!(
+                "not notified: {} (check the names, and who may see the file)",
+                "알리지 못한 사람: {} (이름과 파일을 볼 권한을 확인하세요)",
+                names.join(", ")
+            )
+        );
     }
     Ok(())
 }
@@ -57,8 +65,8 @@ pub async fn list(client: &DriveClient, path: &str, json: bool) -> Result<()> {
         return output::print_json(&comments);
     }
     for comment in &comments {
-        let author = comment["author"].as_str().unwrap_or("(deleted user)");
-        let edited = if comment["edited"].is_null() { "" } else { "  edited" };
+        let author = comment["author"].as_str().unwrap_or(pick("(deleted user)", "(삭제된 사용자)"));
+        let edited = if comment["edited"].is_null() { "" } else { pick("  edited", "  수정됨") };
         println!("{}  {author}  {}{edited}", text(&comment["comment"]), text(&comment["created"]));
         // Indented, so that no text can pass for the comment of somebody else.
         for line in text(&comment["text"]).lines() {
@@ -70,5 +78,5 @@ pub async fn list(client: &DriveClient, path: &str, json: bool) -> Result<()> {
 
 pub async fn delete(client: &DriveClient, path: &str, number: &str, json: bool) -> Result<()> {
     let _: Value = client.call("/files/comments/delete", &json!({ "path": path, "comment": number })).await?;
-    output::done(json, "the comment was deleted")
+    output::done(json, pick("the comment was deleted", "댓글을 삭제했습니다"))
 }

@@ -15,6 +15,7 @@ use http::header::RANGE;
 use http::{HeaderMap, Method};
 use http_body_util::{BodyExt, Limited};
 use onggi_base::percent::segment;
+use onggi_client::language::pick;
 use onggi_client::output;
 use onggi_client::progress::Transfers;
 use onggi_storage_engine::env::spawn_blocking;
@@ -56,13 +57,16 @@ pub async fn get(client: &DriveClient, arguments: GetArguments, json: bool) -> R
     let GetArguments { path, to, rev, overwrite } = arguments;
     let entry: Entry = client.call("/files/metadata", &json!({ "path": path })).await?;
     let above = entry.path().rsplit_once('/').map_or("", |(above, _)| above).to_owned();
-    let mut report = Report::new("downloaded", json);
+    let mut report = Report::new(pick("downloaded", "다운로드"), json);
     let files: Vec<File> = match entry {
         Entry::File(file) => match rev {
             Some(rev) => vec![revision(client, file, rev).await?],
             None => vec![file],
         },
-        Entry::Folder(_) if rev.is_some() => bail!("{path} is a folder, and only files have revisions"),
+        Entry::Folder(_) if rev.is_some() => bail!(say!(
+            "{path} is a folder, and only files have revisions",
+            "{path} 항목은 폴더입니다. 버전은 파일에만 있습니다"
+        )),
         Entry::Folder(folder) => {
             std::fs::create_dir_all(local_path(&to, &above, &folder.path))?;
             let mut files = Vec::new();
@@ -80,7 +84,7 @@ pub async fn get(client: &DriveClient, arguments: GetArguments, json: bool) -> R
             }
             files
         }
-        Entry::Removed { path } => bail!("{path} no longer exists"),
+        Entry::Removed { path } => bail!(say!("{path} no longer exists", "{path} 항목이 더 이상 없습니다")),
     };
     let transfers = Transfers::of(files.iter().map(|file| file.size).sum());
     let fetched = futures::stream::iter(&files).map(|file| async {
@@ -105,7 +109,11 @@ async fn revision(client: &DriveClient, file: File, rev: String) -> Result<File>
     let argument = json!({ "path": file.path, "limit": 100 });
     let revisions: Revisions = client.call("/files/list_revisions", &argument).await?;
     let Some(found) = revisions.entries.into_iter().find(|revision| revision.rev == rev) else {
-        bail!("{rev} is not one of the last 100 revisions of {}", file.path);
+        bail!(say!(
+            "{rev} is not one of the last 100 revisions of {}",
+            "{}의 최근 버전 100개 중에 {rev} 버전이 없습니다",
+            file.path
+        ));
     };
     let Revision { rev, size, modified, client_modified, executable, private, content_hash, .. } = found;
     Ok(File { id: file.id, path: file.path, rev, size, modified, client_modified, executable, private, content_hash })
@@ -136,7 +144,7 @@ async fn fetch(
     };
     if let Some(existing) = &existing {
         if existing.is_dir() {
-            bail!("{} is a folder", local.display());
+            bail!(say!("{} is a folder", "{} 항목은 폴더입니다", local.display()));
         }
         if file.content_hash.is_some() && holds(local, file.size, file.content_hash.as_ref()).await {
             show(file.size);
@@ -187,11 +195,17 @@ fn place(part: &Path, local: &Path, overwrite: bool) -> Result<()> {
         Err(Errno::INVAL | Errno::NOSYS) => std::fs::rename(part, local),
         placed => placed.map_err(std::io::Error::from),
     };
-    placed.with_context(|| format!("cannot move the downloaded file to {}", local.display()))
+    placed.with_context(|| {
+        say!("cannot move the downloaded file to {}", "다운로드한 파일을 {} 위치로 옮길 수 없습니다", local.display())
+    })
 }
 
 fn taken(local: &Path) -> anyhow::Error {
-    anyhow!("{} already exists with different contents: use --overwrite to replace it", local.display())
+    anyhow!(say!(
+        "{} already exists with different contents: use --overwrite to replace it",
+        "내용이 다른 {} 파일이 이미 있습니다. 덮어쓰려면 --overwrite를 쓰세요",
+        local.display()
+    ))
 }
 
 /// The revision of a file to download.
@@ -243,7 +257,12 @@ fn has_space(bytes: u64, part: &Path) -> Result<()> {
     let free = found.f_bavail.saturating_mul(found.f_frsize);
     // Some file systems do not report their size.
     if found.f_blocks > 0 && free < missing {
-        bail!("not enough disk space on this machine: {} needed, {} free", output::bytes(missing), output::bytes(free));
+        bail!(say!(
+            "not enough disk space on this machine: {} needed, {} free",
+            "이 기기의 디스크 공간이 부족합니다: {} 필요, {} 남음",
+            output::bytes(missing),
+            output::bytes(free)
+        ));
     }
     Ok(())
 }
@@ -260,7 +279,7 @@ async fn receive(
     }
     let mode = if wanted.private { 0o600 } else { 0o666 };
     let options = tokio::fs::OpenOptions::new().mode(mode).create(true).append(true).open(part).await;
-    let mut out = options.with_context(|| format!("cannot open {}", part.display()))?;
+    let mut out = options.with_context(|| say!("cannot open {}", "{} 파일을 열 수 없습니다", part.display()))?;
     let mut received = out.metadata().await?.len();
     let starts = (received..wanted.bytes).step_by(usize::try_from(PIECE_BYTES)?);
     let pieces = starts.map(|first| receive_piece(client, wanted, first..wanted.bytes.min(first + PIECE_BYTES)));

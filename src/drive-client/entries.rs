@@ -5,13 +5,14 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::Result;
-use onggi_base::text::counted;
+use onggi_client::language::pick;
 use onggi_client::output;
 use onggi_client::progress::{self, Line};
 use onggi_services::drive::name;
 use serde_json::{Value, json};
 
 use super::client::{DriveClient, Entry, Page, Revision, Revisions};
+use super::upload::existing;
 
 /// The most that the server sends at once.
 pub const PAGE_ENTRIES: u32 = 2000;
@@ -72,39 +73,51 @@ pub async fn list(client: &DriveClient, path: &str, recursive: bool, json: bool)
             vec![output::bytes(file.size), file.modified.clone(), file.rev.clone(), file.path.clone()]
         }
         Entry::Folder(folder) => {
-            vec![
-                output::bytes(folder.bytes),
-                String::new(),
-                counted(folder.files, "file", "files"),
-                format!("{}/", folder.path),
-            ]
+            vec![output::bytes(folder.bytes), String::new(), output::files(folder.files), format!("{}/", folder.path)]
         }
         Entry::Removed { path } => vec![String::new(), String::new(), String::new(), path.clone()],
     };
     let rows: Vec<_> = entries.iter().map(row).collect();
-    print!("{}", output::table(&["SIZE", "MODIFIED", "REV", "PATH"], &rows));
+    let headings = pick(["SIZE", "MODIFIED", "REV", "PATH"], ["크기", "수정한 날짜", "버전", "경로"]);
+    print!("{}", output::table(&headings, &rows));
     Ok(())
 }
 
 pub async fn create_folder(client: &DriveClient, path: &str, json: bool) -> Result<()> {
     let entry: Value = client.call("/files/create_folder", &json!({ "path": path })).await?;
-    shown(&entry, "created", json)
+    shown(&entry, pick("created", "만들었습니다:"), json)
+}
+
+/// Returns the new path of a moved or copied entry. It keeps its name if `to` is another folder that exists and is
+/// written with a slash at the end, like the root.
+async fn destination(client: &DriveClient, from: &str, to: &str) -> Result<String> {
+    let from = from.trim_end_matches('/');
+    if let Some(folder) = to.strip_suffix('/')
+        && let Some((_, own_name)) = from.rsplit_once('/')
+        && name::folded(from) != name::folded(folder)
+        && matches!(existing(client, folder).await?, Some(Entry::Folder(_)))
+    {
+        return Ok(format!("{folder}/{own_name}"));
+    }
+    Ok(to.to_owned())
 }
 
 pub async fn relocate(client: &DriveClient, from: &str, to: &str, json: bool) -> Result<()> {
+    let to = destination(client, from, to).await?;
     let entry: Value = client.call("/files/move", &json!({ "from": from, "to": to })).await?;
-    shown(&entry, "moved to", json)
+    shown(&entry, pick("moved to", "이동했습니다:"), json)
 }
 
 pub async fn copy(client: &DriveClient, from: &str, to: &str, json: bool) -> Result<()> {
+    let to = destination(client, from, to).await?;
     let (argument, mut line) = (json!({ "from": from, "to": to }), Line::default());
     let entry = tokio::select! {
         entry = client.call::<Value>("/files/copy", &argument) => entry?,
-        never = show_progress(client, to, &mut line), if !json => match never {},
+        never = show_progress(client, &to, &mut line), if !json => match never {},
     };
     // The last figure is outdated, so the line is erased.
     drop(line);
-    shown(&entry, "copied to", json)
+    shown(&entry, pick("copied to", "복사했습니다:"), json)
 }
 
 async fn show_progress(client: &DriveClient, to: &str, line: &mut Line) -> Infallible {
@@ -116,7 +129,11 @@ async fn show_progress(client: &DriveClient, to: &str, line: &mut Line) -> Infal
         let mut copies = answer["copies"].as_array().into_iter().flatten();
         if let Some(copy) = copies.find(|copy| name::folded(text(&copy["to"]).trim_matches('/')) == target) {
             let [done, all] = ["entries_done", "entries"].map(|field| copy[field].as_u64().unwrap_or(0));
-            line.show(format!("{} {done} of {all} files and folders", progress::bar(done, all)));
+            line.show(say!(
+                "{} {done} of {all} files and folders",
+                "{} 파일과 폴더 {all}개 중 {done}개",
+                progress::bar(done, all)
+            ));
         }
     }
 }
@@ -127,10 +144,23 @@ pub async fn delete(client: &DriveClient, path: &str, json: bool) -> Result<()> 
         return output::print_json(&answer);
     }
     if answer["trashed"].is_null() {
-        println!("{path} was deleted; helper files are not kept in the trash");
+        println!(
+            "{}",
+            say!(
+                "{path} was deleted; helper files are not kept in the trash",
+                "{path} 항목을 삭제했습니다. 보조 파일은 휴지통에 보관하지 않습니다"
+            )
+        );
         return Ok(());
     }
-    println!("{path} was moved to the trash; run `onggi drive undelete {}` to restore it", text(&answer["trashed"]));
+    println!(
+        "{}",
+        say!(
+            "{path} was moved to the trash; run `onggi drive undelete {}` to restore it",
+            "{path} 항목을 휴지통으로 옮겼습니다. 복원하려면 `onggi drive undelete {}` 명령을 실행하세요",
+            text(&answer["trashed"])
+        )
+    );
     Ok(())
 }
 
@@ -142,13 +172,14 @@ pub async fn trash(client: &DriveClient, json: bool) -> Result<()> {
     let items = answer["items"].as_array().cloned().unwrap_or_default();
     let row = |item: &Value| vec![text(&item["trashed"]), text(&item["deleted"]), text(&item["path"])];
     let rows: Vec<_> = items.iter().map(row).collect();
-    print!("{}", output::table(&["ITEM", "DELETED", "PATH"], &rows));
+    let headings = pick(["ITEM", "DELETED", "PATH"], ["항목", "삭제한 날짜", "경로"]);
+    print!("{}", output::table(&headings, &rows));
     Ok(())
 }
 
 pub async fn undelete(client: &DriveClient, item: &str, to: Option<String>, json: bool) -> Result<()> {
     let entry: Value = client.call("/files/undelete", &json!({ "trashed": item, "to": to })).await?;
-    shown(&entry, "restored to", json)
+    shown(&entry, pick("restored to", "복원했습니다:"), json)
 }
 
 fn shown(entry: &Value, verb: &str, json: bool) -> Result<()> {
@@ -170,23 +201,37 @@ pub async fn list_revisions(client: &DriveClient, path: &str, limit: u32, json: 
     }
     let row = |revision: &Revision| {
         let mark = match (revision.is_head, revision.keep_forever) {
-            (true, _) => "current",
-            (false, true) => "kept",
+            (true, _) => pick("current", "현재"),
+            (false, true) => pick("kept", "영구 보관"),
             (false, false) => "",
+        };
+        let reason = match revision.reason.as_str() {
+            reason @ "upload" => pick(reason, "업로드"),
+            reason @ "copy" => pick(reason, "복사"),
+            reason @ "restore" => pick(reason, "복원"),
+            reason => reason,
         };
         vec![
             revision.rev.clone(),
             output::bytes(revision.size),
             revision.modified.clone(),
-            if revision.author_deleted { "(deleted user)".to_owned() } else { revision.author.clone() },
+            if revision.author_deleted {
+                pick("(deleted user)", "(삭제된 사용자)").to_owned()
+            } else {
+                revision.author.clone()
+            },
             revision.device.clone(),
-            revision.reason.clone(),
+            reason.to_owned(),
             mark.to_owned(),
             revision.label.clone(),
         ]
     };
     let rows: Vec<_> = revisions.entries.iter().map(row).collect();
-    print!("{}", output::table(&["REV", "SIZE", "MODIFIED", "AUTHOR", "DEVICE", "REASON", "", "LABEL"], &rows));
+    let headings = pick(
+        ["REV", "SIZE", "MODIFIED", "AUTHOR", "DEVICE", "REASON", "", "LABEL"],
+        ["버전", "크기", "수정한 날짜", "작성자", "기기", "사유", "", "라벨"],
+    );
+    print!("{}", output::table(&headings, &rows));
     Ok(())
 }
 
@@ -195,7 +240,15 @@ pub async fn restore_revision(client: &DriveClient, path: &str, rev: &str, json:
     if json {
         return output::print_json(&entry);
     }
-    println!("{} was restored to revision {rev}; the new revision is {}", text(&entry["path"]), text(&entry["rev"]));
+    println!(
+        "{}",
+        say!(
+            "{} was restored to revision {rev}; the new revision is {}",
+            "{} 파일을 {rev} 버전으로 복원했습니다. 새 버전은 {}입니다",
+            text(&entry["path"]),
+            text(&entry["rev"])
+        )
+    );
     Ok(())
 }
 

@@ -11,6 +11,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
+use onggi_client::language::pick;
 use onggi_services::drive::content_hash::{BLOCK_BYTES, hash_blocks};
 use sha2::{Digest, Sha256};
 
@@ -30,7 +31,13 @@ pub struct HashedFile {
 
 /// The second read returned different data than the first one.
 #[derive(Debug, thiserror::Error)]
-#[error("the file keeps changing while it is read, so it was not uploaded")]
+#[error(
+    "{}",
+    pick(
+        "the file keeps changing while it is read, so it was not uploaded",
+        "읽는 동안 파일이 계속 바뀌어 업로드하지 않았습니다"
+    )
+)]
 pub struct FileKeepsChanging;
 
 impl HashedFile {
@@ -61,7 +68,7 @@ impl HashedFile {
         let mut bytes = vec![0; usize::try_from(range.end - range.start)?];
         match self.file.read_exact_at(&mut bytes, range.start) {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Err(FileKeepsChanging.into()),
-            read => read.context("cannot read the file again")?,
+            read => read.context(pick("cannot read the file again", "파일을 다시 읽을 수 없습니다"))?,
         }
         let first = usize::try_from(range.start / BLOCK_BYTES)?;
         let blocks = bytes.chunks(usize::try_from(BLOCK_BYTES)?).map(|block| <[u8; 32]>::from(Sha256::digest(block)));

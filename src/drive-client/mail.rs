@@ -4,6 +4,7 @@ use anyhow::Result;
 use bytes::Bytes;
 use clap::Args;
 use http::{HeaderMap, Method};
+use onggi_client::language::pick;
 use onggi_client::{output, password};
 use serde_json::{Value, json};
 
@@ -53,15 +54,21 @@ pub async fn run(client: &DriveClient, arguments: MailArguments, json: bool) -> 
         return output::print_json(&now);
     }
     if now["available"] == false {
-        println!("this server sends no mail");
+        println!("{}", pick("this server sends no mail", "이 서버는 메일을 보내지 않습니다"));
     }
-    println!("address   {}", now["address"].as_str().unwrap_or("none"));
+    println!("{}", say!("address   {}", "주소      {}", now["address"].as_str().unwrap_or("none")));
     if let Some(pending) = now["pending_address"].as_str() {
-        println!("pending   {pending}: open the link that was mailed there");
+        println!(
+            "{}",
+            say!(
+                "pending   {pending}: open the link that was mailed there",
+                "확인 전   {pending}: 이 주소로 보낸 링크를 여세요"
+            )
+        );
     }
-    println!("language  {}", now["language"].as_str().unwrap_or(""));
+    println!("{}", say!("language  {}", "언어      {}", now["language"].as_str().unwrap_or("")));
     for kind in KINDS {
-        println!("{kind:<8}  {}", if is_muted(&now, kind) { "off" } else { "on" });
+        println!("{kind:<8}  {}", if is_muted(&now, kind) { pick("off", "꺼짐") } else { pick("on", "켜짐") });
     }
     Ok(())
 }

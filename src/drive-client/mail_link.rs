@@ -7,6 +7,7 @@ use bytes::Bytes;
 use clap::Args;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method};
+use onggi_client::language::pick;
 use onggi_client::{output, password};
 use serde_json::{Value, json};
 
@@ -25,21 +26,40 @@ pub struct LinkArguments {
 pub async fn ask_for_link(home: &Path, who: UserAtServer, json: bool) -> Result<()> {
     let client = client_without_tokens(home, who)?;
     post(&client, "/account/mail/forgotten", json!({ "user": client.user() })).await?;
-    output::done(json, "if the user can reset the password by mail, a link is on its way: see `onggi drive use-link`")
+    output::done(
+        json,
+        pick(
+            "if the user can reset the password by mail, a link is on its way: see `onggi drive use-link`",
+            "메일로 비밀번호를 재설정할 수 있는 사용자라면 링크가 전송됩니다. `onggi drive use-link`를 참고하세요",
+        ),
+    )
 }
 
 pub async fn use_link(home: &Path, arguments: LinkArguments, json: bool) -> Result<()> {
     let LinkArguments { who, password_stdin } = arguments;
     let client = client_without_tokens(home, who)?;
     let typed = password::link(password_stdin)?;
-    let (_, token) = typed.trim().split_once('#').context("this is not a mailed link: it has no `#`")?;
+    let (_, token) = typed.trim().split_once('#').context(pick(
+        "this is not a mailed link: it has no `#`",
+        "메일로 받은 링크가 아닙니다. `#` 문자가 없습니다",
+    ))?;
     let link: Value = client.call_once("/account/mail/link", &json!({ "token": token })).await?;
     let user = link["user"].as_str().unwrap_or("");
-    ensure!(user.to_lowercase() == client.user().to_lowercase(), "this link is for the user {user}");
+    ensure!(
+        user.to_lowercase() == client.user().to_lowercase(),
+        say!("this link is for the user {user}", "{user} 사용자의 링크입니다")
+    );
     let needs_password = link["kind"] != "address";
     let password = needs_password.then(|| password::new(password_stdin, user)).transpose()?;
     post(&client, "/account/mail/link/use", json!({ "token": token, "password": password })).await?;
-    output::done(json, if needs_password { "the password is set" } else { "the address is confirmed" })
+    output::done(
+        json,
+        if needs_password {
+            pick("the password is set", "비밀번호를 설정했습니다")
+        } else {
+            pick("the address is confirmed", "주소를 확인했습니다")
+        },
+    )
 }
 
 /// Calls an operation whose response has no body.

@@ -8,6 +8,7 @@ use anyhow::{Result, bail};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use http::{HeaderMap, Method};
+use onggi_client::language::pick;
 use onggi_storage_engine::env::spawn_blocking;
 use serde::Deserialize;
 use tokio::sync::Semaphore;
@@ -68,7 +69,10 @@ pub async fn send(
         // Nothing was missing, or the response with the finished file was lost.
         None => match retried(|| session.progress()).await? {
             Progress::Finished(made) => Ok(*made),
-            Progress::Received(_) => bail!("the server has received all data, but did not create the file"),
+            Progress::Received(_) => bail!(pick(
+                "the server has received all data, but did not create the file",
+                "서버가 데이터를 모두 받았지만 파일을 만들지 않았습니다"
+            )),
         },
     }
 }

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use anyhow::{Error, Result};
-use onggi_base::text::counted;
+use onggi_client::language::pick;
 use onggi_client::output::{self, Incomplete};
 use serde_json::{Value, json};
 
@@ -14,7 +14,7 @@ use crate::client::is_passing;
 
 /// Collects the results and prints them at the end.
 pub struct Report {
-    /// The operation in the messages: "uploaded" or "downloaded".
+    /// The operation in the messages: "uploaded" or "downloaded", in the language of the command.
     what: &'static str,
     json: bool,
     files: u64,
@@ -64,21 +64,33 @@ impl Report {
             let left_out: Vec<Value> = left_out.iter().map(document).collect();
             output::print_json(&json!({ "files": files, "bytes": bytes, "left_out": left_out }))?;
         } else {
-            left_out.iter().for_each(|(path, why)| eprintln!("skipped: {path}: {why}"));
-            failed.iter().for_each(|(path, error)| eprintln!("not {what}: {path}: {error:#}"));
-            println!("{}, {}", counted(files, "file", "files"), output::bytes(bytes));
+            left_out
+                .iter()
+                .for_each(|(path, why)| eprintln!("{}", say!("skipped: {path}: {why}", "건너뜀: {path}: {why}")));
+            failed.iter().for_each(|(path, error)| {
+                eprintln!("{}", say!("not {what}: {path}: {error:#}", "{what} 실패: {path}: {error:#}"))
+            });
+            println!("{}, {}", output::files(files), output::bytes(bytes));
         }
         if failed.is_empty() {
             return Ok(());
         }
-        let all = failed.len() + usize::try_from(files)?;
+        let all = output::files(failed.len() as u64 + files);
         let document = |(path, error): &(String, Error)| {
             let mut document = output::error_json(error);
             document["path"] = json!(path);
             document
         };
-        let others = if is_over { "; the others were not tried" } else { "" };
-        let message = format!("{} of {} could not be {what}{others}", failed.len(), counted(all, "file", "files"));
+        let others = if is_over {
+            pick("; the others were not tried", ". 나머지는 시도하지 않았습니다")
+        } else {
+            ""
+        };
+        let message = say!(
+            "{} of {all} could not be {what}{others}",
+            "{all} 중 {}개를 {what}하지 못했습니다{others}",
+            failed.len()
+        );
         Err(Incomplete { message, failed: failed.iter().map(document).collect() }.into())
     }
 }

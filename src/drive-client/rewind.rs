@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::Result;
 use clap::Args;
 use onggi_base::config::setting::Setting;
+use onggi_client::language::pick;
 use onggi_client::output;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -62,14 +63,15 @@ pub async fn rewind(client: &DriveClient, arguments: RewindArguments, json: bool
         return output::print_json(&sum);
     }
     let rows = [
-        (sum.restored, "restored from the trash"),
-        (sum.moved, "moved back to their previous location"),
-        (sum.removed, "moved to the trash, because they did not exist then"),
-        (sum.reset, "files reset to their previous contents"),
-        (sum.lost, "permanently deleted, cannot be restored"),
+        (sum.restored, pick("restored from the trash", "휴지통에서 복원")),
+        (sum.moved, pick("moved back to their previous location", "이전 위치로 이동")),
+        (sum.removed, pick("moved to the trash, because they did not exist then", "그때 없었으므로 휴지통으로 이동")),
+        (sum.reset, pick("files reset to their previous contents", "파일을 이전 내용으로 되돌림")),
+        (sum.lost, pick("permanently deleted, cannot be restored", "영구 삭제되어 복원할 수 없음")),
     ];
     let rows: Vec<_> = rows.into_iter().map(|(count, what)| vec![count.to_string(), what.to_owned()]).collect();
-    print!("{}", output::table(&["COUNT", if preview { "WOULD BE" } else { "CHANGE" }], &rows));
+    let change = if preview { pick("WOULD BE", "바뀔 내용") } else { pick("CHANGE", "바뀐 내용") };
+    print!("{}", output::table(&[pick("COUNT", "개수"), change], &rows));
     Ok(())
 }
 
@@ -90,7 +92,7 @@ fn from_now(text: &str, there: impl Fn(Duration, Duration) -> Option<Duration>) 
     let Ok(distance) = Duration::parse(text) else { return Ok(text.to_owned()) };
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let moment = there(now, distance).and_then(|moment| rfc3339(i128::try_from(moment.as_nanos()).ok()?).ok());
-    moment.ok_or_else(|| "the time is out of range".into())
+    moment.ok_or_else(|| pick("the time is out of range", "시간이 범위를 벗어났습니다").into())
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
+use onggi_client::language::pick;
 use onggi_client::output;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -69,7 +70,7 @@ pub async fn search(client: &DriveClient, arguments: SearchArguments, json: bool
     for hit in &hits {
         let path = text(&hit["entry"]["path"]);
         match hit["root"].as_str().and_then(|root| names.get(root)) {
-            Some(name) => println!("{path} (in {name})"),
+            Some(name) => println!("{}", say!("{path} (in {name})", "{path} (위치: {name})")),
             None => println!("{path}"),
         }
         if let Some(context) = hit["context"].as_str() {
@@ -77,12 +78,24 @@ pub async fn search(client: &DriveClient, arguments: SearchArguments, json: bool
         }
     }
     if cursor.is_some() {
-        eprintln!("more files match: add a word, or raise --limit");
+        eprintln!(
+            "{}",
+            pick(
+                "more files match: add a word, or raise --limit",
+                "일치하는 파일이 더 있습니다. 검색어를 추가하거나 --limit 값을 늘리세요"
+            )
+        );
     } else if hits.is_empty() {
-        eprintln!("no file has these words");
+        eprintln!("{}", pick("no file has these words", "이 단어가 들어 있는 파일이 없습니다"));
     }
     if is_indexing {
-        eprintln!("some files are not indexed yet: search again later");
+        eprintln!(
+            "{}",
+            pick(
+                "some files are not indexed yet: search again later",
+                "아직 색인되지 않은 파일이 있습니다. 잠시 후 다시 검색하세요"
+            )
+        );
     }
     Ok(())
 }

@@ -7,6 +7,7 @@ use anyhow::Result;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 use http::{HeaderMap, Method};
+use onggi_client::language::pick;
 use onggi_client::{output, password};
 use serde_json::{Value, json};
 
@@ -52,19 +53,34 @@ pub async fn run(home: &Path, arguments: FactorArguments, json: bool) -> Result<
     change["ticket"] = ticket["ticket"].clone();
     if change["action"] == "add_authenticator" {
         if ticket["needs_new_password"] == true {
-            eprintln!("Your password is also the secret of an access key, which needs no second factor.");
+            eprintln!(
+                "{}",
+                pick(
+                    "Your password is also the secret of an access key, which needs no second factor.",
+                    "지금의 비밀번호는 2단계 인증 없이 쓸 수 있는 액세스 키의 비밀 키와 같습니다."
+                )
+            );
             change["new_password"] = password::new(from_stdin, client.user())?.into();
         }
-        eprintln!("Enter this key in the app: {}", text(&ticket["secret"]));
+        eprintln!(
+            "{}",
+            say!("Enter this key in the app: {}", "인증 앱에 이 키를 입력하세요: {}", text(&ticket["secret"]))
+        );
         change["otp"] = password::first_code(from_stdin)?.into();
     }
     let changed: Value = client.call_once("/account/second_factor/change", &change).await?;
     if json {
         return output::print_json(&changed);
     }
-    println!("your second factors were changed");
+    println!("{}", pick("your second factors were changed", "2단계 인증 수단을 변경했습니다"));
     if let Some(codes) = changed["recovery_codes"].as_array().filter(|codes| !codes.is_empty()) {
-        println!("save these recovery codes now, because they are not shown again:");
+        println!(
+            "{}",
+            pick(
+                "save these recovery codes now, because they are not shown again:",
+                "이 복구 코드는 다시 표시되지 않으니 지금 보관하세요:"
+            )
+        );
         for code in codes {
             println!("{}", text(code));
         }
@@ -92,12 +108,12 @@ async fn list(client: &DriveClient, json: bool) -> Result<()> {
     if json {
         return output::print_json(&factors);
     }
-    println!("required        {}", output::yes_no(factors["required"] == true));
-    println!("app             {}", output::yes_no(factors["authenticator"] == true));
-    println!("recovery codes  {}", factors["recovery_codes"]);
+    println!("{}", say!("required        {}", "필수       {}", output::yes_no(factors["required"] == true)));
+    println!("{}", say!("app             {}", "인증 앱    {}", output::yes_no(factors["authenticator"] == true)));
+    println!("{}", say!("recovery codes  {}", "복구 코드  {}", factors["recovery_codes"]));
     for passkey in factors["passkeys"].as_array().into_iter().flatten() {
         let (name, origin, id) = (text(&passkey["name"]), text(&passkey["origin"]), text(&passkey["id"]));
-        println!("passkey         {name} at {origin}, ID {id}");
+        println!("{}", say!("passkey         {name} at {origin}, ID {id}", "패스키     {name} ({origin}), ID {id}"));
     }
     Ok(())
 }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use http::header::{CONTENT_RANGE, CONTENT_TYPE, LOCATION, RANGE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Response, StatusCode};
 use hyper::body::Incoming;
+use onggi_client::language::pick;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -109,9 +110,12 @@ impl<'a> UploadSession<'a> {
         };
         let response = client.send(Method::POST, target, headers, body).await?;
         let url = response.headers().get(LOCATION).and_then(|location| location.to_str().ok()).map(str::to_owned);
-        let url = url.context("the server's response contains no URL of an upload session")?;
+        let url = url.context(pick(
+            "the server's response contains no URL of an upload session",
+            "서버의 응답에 업로드 세션의 URL이 없습니다",
+        ))?;
         std::fs::write(memory, serde_json::to_vec(&Unfinished { session: url.clone(), content_hash })?)
-            .with_context(|| format!("cannot write {}", memory.display()))?;
+            .with_context(|| say!("cannot write {}", "{}에 쓸 수 없습니다", memory.display()))?;
         Ok(new(url))
     }
 
@@ -185,7 +189,10 @@ impl<'a> UploadSession<'a> {
             };
             show(at);
             let Some(run) = runs.iter().find(|run| (run.at..run.at + run.bytes).contains(&at)) else {
-                bail!("the server has received all data, but did not create the file")
+                bail!(pick(
+                    "the server has received all data, but did not create the file",
+                    "서버가 데이터를 모두 받았지만 파일을 만들지 않았습니다"
+                ))
             };
             let left = run.at + run.bytes - at;
             progress = match (run.stored_at, base) {

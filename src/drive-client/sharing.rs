@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use super::client::DriveClient;
 use super::entries::text;
 use crate::rewind;
+use onggi_client::language::pick;
 use onggi_client::{output, password};
 
 #[derive(Debug, Args)]
@@ -64,7 +65,7 @@ pub async fn share(client: &DriveClient, arguments: ShareArguments, json: bool) 
         asked["expires"] = json!(expires);
     }
     if password || password_stdin {
-        asked["password"] = json!(password::new(password_stdin, "the link")?);
+        asked["password"] = json!(password::new(password_stdin, pick("the link", "링크의"))?);
     }
     if let Some(max_downloads) = max_downloads {
         asked["max_downloads"] = json!(max_downloads);
@@ -82,7 +83,10 @@ fn member_role(role: Role) -> Result<&'static str> {
         Role::View => Ok("viewer"),
         Role::Edit => Ok("editor"),
         Role::Manager => Ok("manager"),
-        Role::Drop => bail!("the role `drop` is only for links: share with a user or team as viewer or editor"),
+        Role::Drop => bail!(pick(
+            "the role `drop` is only for links: share with a user or team as viewer or editor",
+            "`drop` 권한은 링크에만 쓸 수 있습니다. 사용자나 팀과는 viewer 또는 editor로 공유하세요"
+        )),
     }
 }
 
@@ -102,9 +106,9 @@ pub async fn list_links(client: &DriveClient, path: Option<String>, json: bool) 
     }
     let or_none = |value: &Value| if value.is_null() { String::new() } else { text(value) };
     let row = |link: &Value| {
-        let password = if link["has_password"] == true { "password" } else { "" };
+        let password = if link["has_password"] == true { pick("password", "비밀번호") } else { "" };
         let downloads = match link["max_downloads"].as_u64() {
-            Some(max) => format!("{} of {max}", text(&link["downloads"])),
+            Some(max) => say!("{} of {max}", "{max}회 중 {}회", text(&link["downloads"])),
             None => text(&link["downloads"]),
         };
         let fields = [&link["id"], &link["role"], &link["expires"]].map(or_none);
@@ -112,13 +116,17 @@ pub async fn list_links(client: &DriveClient, path: Option<String>, json: bool) 
         fields.into_iter().chain(more).collect()
     };
     let rows: Vec<Vec<String>> = links.iter().map(row).collect();
-    print!("{}", output::table(&["LINK", "ROLE", "EXPIRES", "DOWNLOADS", "", "PATH", "URL"], &rows));
+    let headings = pick(
+        ["LINK", "ROLE", "EXPIRES", "DOWNLOADS", "", "PATH", "URL"],
+        ["링크", "권한", "만료", "다운로드", "", "경로", "URL"],
+    );
+    print!("{}", output::table(&headings, &rows));
     Ok(())
 }
 
 pub async fn revoke_link(client: &DriveClient, id: &str, json: bool) -> Result<()> {
     let _: Value = client.call("/links/revoke", &json!({ "id": id })).await?;
-    output::done(json, "the link was revoked")
+    output::done(json, pick("the link was revoked", "링크를 해제했습니다"))
 }
 
 #[derive(Deserialize)]
@@ -178,7 +186,13 @@ async fn add_member(client: &DriveClient, path: &str, user: &str, role: &str, js
     if json {
         return output::print_json(&member);
     }
-    println!("{path} is shared with {user}, who can see it with `onggi drive shared`");
+    println!(
+        "{}",
+        say!(
+            "{path} is shared with {user}, who can see it with `onggi drive shared`",
+            "{path} 항목을 {user} 님과 공유했습니다. 상대는 `onggi drive shared`로 볼 수 있습니다"
+        )
+    );
     Ok(())
 }
 
@@ -187,7 +201,13 @@ async fn add_team(client: &DriveClient, path: &str, team: &str, role: &str, json
     if json {
         return output::print_json(&member);
     }
-    println!("{path} is shared with team {team}, whose members can see it with `onggi drive shared`");
+    println!(
+        "{}",
+        say!(
+            "{path} is shared with team {team}, whose members can see it with `onggi drive shared`",
+            "{path} 항목을 {team} 팀과 공유했습니다. 구성원은 `onggi drive shared`로 볼 수 있습니다"
+        )
+    );
     Ok(())
 }
 
@@ -200,22 +220,30 @@ pub async fn list_members(client: &DriveClient, path: &str, json: bool) -> Resul
         return output::print_json(&members);
     }
     let row = |member: &Value| {
-        let name = member["team"].as_str().map_or_else(|| text(&member["user"]), |team| format!("team {team}"));
+        let name =
+            member["team"].as_str().map_or_else(|| text(&member["user"]), |team| say!("team {team}", "{team} 팀"));
         vec![name, text(&member["role"]), text(&member["since"])]
     };
     let rows: Vec<_> = members.into_iter().map(row).collect();
-    print!("{}", output::table(&["USER", "ROLE", "SINCE"], &rows));
+    let headings = pick(["USER", "ROLE", "SINCE"], ["사용자", "권한", "공유한 날짜"]);
+    print!("{}", output::table(&headings, &rows));
     Ok(())
 }
 
 pub async fn remove_team(client: &DriveClient, path: &str, team: &str, json: bool) -> Result<()> {
     let _: Value = client.call("/members/remove_team", &json!({ "path": path, "team": team })).await?;
-    output::done(json, &format!("{path} is not shared with team {team} any more"))
+    output::done(
+        json,
+        &say!("{path} is not shared with team {team} any more", "{path} 항목을 더 이상 {team} 팀과 공유하지 않습니다"),
+    )
 }
 
 pub async fn remove_member(client: &DriveClient, path: &str, user: &str, json: bool) -> Result<()> {
     let _: Value = client.call("/members/remove", &json!({ "path": path, "user": user })).await?;
-    output::done(json, &format!("{user} has no access to {path} any more"))
+    output::done(
+        json,
+        &say!("{user} has no access to {path} any more", "{user} 님은 더 이상 {path} 항목에 접근할 수 없습니다"),
+    )
 }
 
 /// Lists the folders and files that other users share with this one.
@@ -229,7 +257,8 @@ pub async fn shared(client: &DriveClient, json: bool) -> Result<()> {
         vec![name, folder.kind.to_owned(), folder.role.clone(), folder.since.clone(), folder.root.clone()]
     };
     let rows: Vec<_> = folders.iter().map(row).collect();
-    print!("{}", output::table(&["NAME", "TYPE", "ROLE", "SINCE", "ROOT"], &rows));
+    let headings = pick(["NAME", "TYPE", "ROLE", "SINCE", "ROOT"], ["이름", "종류", "권한", "공유한 날짜", "루트"]);
+    print!("{}", output::table(&headings, &rows));
     Ok(())
 }
 
@@ -248,7 +277,13 @@ pub async fn root_of(client: &DriveClient, folder: &str) -> Result<String> {
     }
     match named[..] {
         [one] => Ok(one.root.clone()),
-        [] => bail!("no folder or file `{folder}` is shared with you: run `onggi drive shared` to list what is"),
-        _ => bail!("`{folder}` is ambiguous: use the ROOT that `onggi drive shared` shows instead"),
+        [] => bail!(say!(
+            "no folder or file `{folder}` is shared with you: run `onggi drive shared` to list what is",
+            "공유받은 폴더나 파일 중에 `{folder}` 항목이 없습니다. `onggi drive shared`로 목록을 확인하세요"
+        )),
+        _ => bail!(say!(
+            "`{folder}` is ambiguous: use the ROOT that `onggi drive shared` shows instead",
+            "`{folder}` 이름의 항목이 여러 개입니다. `onggi drive shared`에 표시되는 루트를 대신 쓰세요"
+        )),
     }
 }

@@ -24,6 +24,7 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use engine::{Counts, Engine, Outcome};
 use onggi_base::text::counted;
+use onggi_client::language::pick;
 use onggi_client::output::{self, Incomplete};
 use serde_json::json;
 use state::StateNotWritten;
@@ -75,7 +76,7 @@ pub struct SyncArguments {
 
 pub async fn sync(client: DriveClient, arguments: SyncArguments, json: bool) -> Result<()> {
     let SyncArguments { dir, path, once, device, exclude, only, with_temporary } = arguments;
-    std::fs::create_dir_all(&dir).with_context(|| format!("create {}", dir.display()))?;
+    std::fs::create_dir_all(&dir).with_context(|| say!("create {}", "{} 폴더를 만들 수 없습니다", dir.display()))?;
     let dir = dir.canonicalize().with_context(|| dir.display().to_string())?;
     let device = device.or_else(machine_name).unwrap_or_default();
     let excluded = Excluded::new(&exclude, with_temporary).context("--exclude")?.only(&only).context("--only")?;
@@ -88,13 +89,17 @@ pub async fn wait_for_root(client: &DriveClient, folder: &str) -> Result<String>
     let mut delay = RETRY_MIN;
     loop {
         match super::sharing::root_of(client, folder).await {
-            Err(error) if is_passing(&error) && delay == RETRY_MIN => eprintln!("{error:#}; retrying"),
+            Err(error) if is_passing(&error) && delay == RETRY_MIN => eprintln!("{}", retrying(&error)),
             Err(error) if is_passing(&error) => {}
             found => return found,
         }
         tokio::time::sleep(delay).await;
         delay = (delay * 2).min(FAULT_RETRY_MAX);
     }
+}
+
+fn retrying(error: &anyhow::Error) -> String {
+    say!("{error:#}; retrying", "{error:#}. 다시 시도합니다")
 }
 
 struct Sync {
@@ -138,7 +143,7 @@ impl Sync {
                         true => {}
                     }
                 }
-                Err(error) if is_passing(&error) => eprintln!("{error:#}; retrying"),
+                Err(error) if is_passing(&error) => eprintln!("{}", retrying(&error)),
                 Err(error) => return Err(error),
             }
             tokio::time::sleep(delay).await;
@@ -146,8 +151,15 @@ impl Sync {
         }
         self.tell(counts)?;
         match engine.busy() {
-            [] => bail!("the sync did not finish: files kept changing, or the drive did not respond. Run it again"),
-            busy => bail!("not synced, because other programs keep writing to them: {}", busy.join(", ")),
+            [] => bail!(pick(
+                "the sync did not finish: files kept changing, or the drive did not respond. Run it again",
+                "파일이 계속 바뀌거나 드라이브가 응답하지 않아 동기화를 끝내지 못했습니다. 다시 실행하세요"
+            )),
+            busy => bail!(say!(
+                "not synced, because other programs keep writing to them: {}",
+                "다른 프로그램이 계속 쓰고 있어 동기화하지 못했습니다: {}",
+                busy.join(", ")
+            )),
         }
     }
 
@@ -207,7 +219,7 @@ impl Sync {
     /// Reports an error if it is new, and waits. The delay doubles until a pass succeeds.
     async fn wait(&mut self, error: &anyhow::Error) {
         let (told, delay) = self.fault.take().unwrap_or((String::new(), RETRY_MIN));
-        let text = format!("{error:#}; retrying");
+        let text = retrying(error);
         if text != told {
             eprintln!("{text}");
         }
@@ -217,9 +229,15 @@ impl Sync {
 
     /// Reports new problems. `busy` are files that other programs have been writing to for a long time.
     fn tell_problems(&mut self, engine: &Engine, outcome: &Outcome, busy: &[String], of_watch: Option<&str>) {
-        let failed = outcome.problems.iter().map(|(key, why)| format!("not synced: {key}: {why}"));
-        let unsyncable = engine.unsyncable().map(|(_, why)| format!("not synced: {why}"));
-        let busy = busy.iter().map(|path| format!("not synced yet: {path}: other programs keep writing to it"));
+        let failed =
+            outcome.problems.iter().map(|(key, why)| say!("not synced: {key}: {why}", "동기화 안 됨: {key}: {why}"));
+        let unsyncable = engine.unsyncable().map(|(_, why)| say!("not synced: {why}", "동기화 안 됨: {why}"));
+        let busy = busy.iter().map(|path| {
+            say!(
+                "not synced yet: {path}: other programs keep writing to it",
+                "아직 동기화 안 됨: {path}: 다른 프로그램이 계속 쓰고 있습니다"
+            )
+        });
         let all: BTreeSet<String> = unsyncable.chain(failed).chain(busy).chain(of_watch.map(str::to_owned)).collect();
         all.difference(&self.told).for_each(|problem| eprintln!("{problem}"));
         self.told = all;
@@ -242,5 +260,7 @@ fn incomplete(engine: &Engine, outcome: &Outcome) -> Incomplete {
         .chain(engine.unsyncable())
         .map(|(path, why)| json!({ "path": path, "message": why }))
         .collect::<Vec<_>>();
-    Incomplete { message: format!("{} could not be synced", counted(failed.len(), "entry", "entries")), failed }
+    let entries = pick(counted(failed.len(), "entry", "entries"), format!("항목 {}개", failed.len()));
+    let message = say!("{entries} could not be synced", "{entries}를 동기화하지 못했습니다");
+    Incomplete { message, failed }
 }

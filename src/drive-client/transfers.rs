@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use onggi_client::language::pick;
 use onggi_client::output;
 use onggi_client::progress::{self, Line};
 use serde_json::{Value, json};
@@ -30,16 +31,33 @@ pub async fn list(client: &DriveClient, json: bool) -> Result<()> {
     }
     let row = |transfer: &Value| {
         let state = match transfer["reason"].as_str() {
-            Some(reason) => format!("failed: {reason}"),
+            Some(reason) => pick(format!("failed: {reason}"), format!("실패: {}", why_not(transfer))),
             None if transfer["state"] == "copying" => bar(transfer),
-            None => text(&transfer["state"]),
+            None => state_in_words(&text(&transfer["state"])).to_owned(),
         };
         let [id, from, to, name] = ["id", "from", "to", "name"].map(|field| text(&transfer[field]));
         vec![id, from, to, output::bytes(transfer["bytes"].as_u64().unwrap_or(0)), state, name]
     };
     let rows: Vec<Vec<String>> = transfers.iter().map(row).collect();
-    print!("{}", output::table(&["TRANSFER", "FROM", "TO", "SIZE", "STATE", "FOLDER"], &rows));
+    let headings = pick(
+        ["TRANSFER", "FROM", "TO", "SIZE", "STATE", "FOLDER"],
+        ["ID", "보내는 사람", "받는 사람", "크기", "상태", "폴더"],
+    );
+    print!("{}", output::table(&headings, &rows));
     Ok(())
+}
+
+fn state_in_words(state: &str) -> &str {
+    let korean = match state {
+        "offered" => "제안됨",
+        "switching" => "마무리하는 중",
+        "stopping" => "중단하는 중",
+        "done" => "완료",
+        "declined" => "거절됨",
+        "cancelled" => "취소됨",
+        _ => state,
+    };
+    pick(state, korean)
 }
 
 async fn all(client: &DriveClient) -> Result<Vec<Value>> {
@@ -50,7 +68,7 @@ async fn all(client: &DriveClient) -> Result<Vec<Value>> {
 fn bar(transfer: &Value) -> String {
     let number = |field: &str| transfer[field].as_u64().unwrap_or(0);
     let bar = progress::bar(number("bytes_done"), number("bytes"));
-    format!("{bar} {} of {} files", number("files_done"), number("files"))
+    say!("{bar} {} of {} files", "{bar} 파일 {1}개 중 {0}개", number("files_done"), number("files"))
 }
 
 /// Waits while the transfer runs. The server goes on if this command is interrupted.
@@ -64,16 +82,20 @@ async fn follow(client: &DriveClient, mut transfer: Value, json: bool) -> Result
         tokio::time::sleep(LOOK_INTERVAL).await;
         let listed = retried(async || all(client).await).await?;
         let now = listed.into_iter().find(|now| now["id"] == transfer["id"]);
-        transfer = now.context("the server no longer lists the transfer")?;
+        transfer =
+            now.context(pick("the server no longer lists the transfer", "서버의 목록에 이 넘기기가 더 이상 없습니다"))?;
     }
     line.end();
     let [id, state, to, name] = ["id", "state", "to", "name"].map(|field| text(&transfer[field]));
     let sentence = match state.as_str() {
-        "offered" => format!("{name} was offered to {to}, who can run `onggi drive accept {id}`"),
-        "done" => format!("{name} now belongs to {to}"),
-        "declined" => "the offer was declined".to_owned(),
-        "cancelled" if is_cancelled => "the transfer was cancelled".to_owned(),
-        _ => bail!("{name} stays where it was: {}", why_not(&transfer)),
+        "offered" => say!(
+            "{name} was offered to {to}, who can run `onggi drive accept {id}`",
+            "{to} 님에게 {name} 폴더를 넘기겠다고 제안했습니다. 상대는 `onggi drive accept {id}` 명령으로 수락합니다"
+        ),
+        "done" => say!("{name} now belongs to {to}", "{name} 폴더는 이제 {to} 님의 것입니다"),
+        "declined" => pick("the offer was declined", "제안이 거절되었습니다").to_owned(),
+        "cancelled" if is_cancelled => pick("the transfer was cancelled", "넘기기가 취소되었습니다").to_owned(),
+        _ => bail!(say!("{name} stays where it was: {}", "{name} 폴더를 넘기지 못했습니다: {}", why_not(&transfer))),
     };
     if json {
         return output::print_json(&transfer);
@@ -84,10 +106,21 @@ async fn follow(client: &DriveClient, mut transfer: Value, json: bool) -> Result
 
 fn why_not(transfer: &Value) -> &'static str {
     match transfer["reason"].as_str() {
-        None => "the transfer was cancelled",
-        Some("quota_exceeded") => "it does not fit into the new owner's quota",
-        Some("grown") => "it has grown too much since it was offered; offer it again",
-        Some("gone") => "it was deleted, or one of the users was deleted or disabled",
-        Some(_) => "the transfer has failed; the server's log has the cause",
+        None => pick("the transfer was cancelled", "넘기기가 취소되었습니다"),
+        Some("quota_exceeded") => {
+            pick("it does not fit into the new owner's quota", "새 소유자의 저장 공간이 부족합니다")
+        }
+        Some("grown") => pick(
+            "it has grown too much since it was offered; offer it again",
+            "제안한 뒤에 폴더가 너무 커졌습니다. 다시 제안하세요",
+        ),
+        Some("gone") => pick(
+            "it was deleted, or one of the users was deleted or disabled",
+            "폴더가 삭제되었거나, 사용자가 삭제 또는 중지되었습니다",
+        ),
+        Some(_) => pick(
+            "the transfer has failed; the server's log has the cause",
+            "넘기기에 실패했습니다. 원인은 서버 로그에 있습니다",
+        ),
     }
 }

@@ -14,6 +14,7 @@ use futures::StreamExt;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue, Method};
 use onggi_base::percent::segment;
+use onggi_client::language::pick;
 use onggi_client::progress::Transfers;
 use onggi_storage_engine::env::spawn_blocking;
 use rustix::io::Errno;
@@ -56,14 +57,19 @@ struct Upload {
 }
 
 pub async fn put(client: &DriveClient, home: &Path, arguments: PutArguments, json: bool) -> Result<()> {
-    let PutArguments { from, to, overwrite } = arguments;
+    let PutArguments { mut from, to, overwrite } = arguments;
     let to = to.trim_end_matches('/');
+    // In `put FILE /`, the slash is the root of the drive. Any other last argument may be a local folder.
+    if to.is_empty() && from.len() > 1 {
+        from.pop_if(|last| last.as_os_str() == "/");
+    }
     // This request is not retried, so that an unreachable drive is reported at once. Later requests are retried.
     if let Some(Entry::File(_)) = existing(client, to).await? {
-        bail!("{to} is a file in the drive, not a folder");
+        bail!(say!("{to} is a file in the drive, not a folder", "드라이브의 {to} 항목은 폴더가 아니라 파일입니다"));
     }
     let mode = if overwrite { "overwrite" } else { "add" };
-    let mut search = Search { client, mode, files: Vec::new(), report: Report::new("uploaded", json) };
+    let mut search =
+        Search { client, mode, files: Vec::new(), report: Report::new(pick("uploaded", "업로드"), json) };
     for from in &from {
         if !search.below(from, to).await {
             return search.report.end();
@@ -133,7 +139,7 @@ impl Search<'_> {
         let Place { local, path, mut above } = place;
         let found = match std::fs::metadata(&local) {
             Err(error) if !above.is_empty() && is_dangling(&error) => {
-                self.report.leave_out(&local, "a link whose target does not exist");
+                self.report.leave_out(&local, pick("a link whose target does not exist", "대상이 없는 링크입니다"));
                 return Ok(Vec::new());
             }
             found => found?,
@@ -144,14 +150,15 @@ impl Search<'_> {
         }
         if !found.is_dir() {
             if above.is_empty() {
-                bail!("it is neither a file nor a folder");
+                bail!(pick("it is neither a file nor a folder", "파일도 폴더도 아닙니다"));
             }
-            self.report.leave_out(&local, "neither a file nor a folder");
+            self.report.leave_out(&local, pick("neither a file nor a folder", "파일도 폴더도 아닙니다"));
             return Ok(Vec::new());
         }
         let folder = (found.dev(), found.ino());
         if above.contains(&folder) {
-            self.report.leave_out(&local, "a link to one of its parent folders");
+            self.report
+                .leave_out(&local, pick("a link to one of its parent folders", "상위 폴더를 가리키는 링크입니다"));
             return Ok(Vec::new());
         }
         above.push(folder);
@@ -171,7 +178,7 @@ impl Search<'_> {
 }
 
 fn text(name: OsString) -> Result<String> {
-    name.into_string().map_err(|_| anyhow!("its name is not valid UTF-8"))
+    name.into_string().map_err(|_| anyhow!(pick("its name is not valid UTF-8", "이름이 올바른 UTF-8이 아닙니다")))
 }
 
 fn is_dangling(error: &std::io::Error) -> bool {
@@ -182,7 +189,9 @@ async fn create_folder(client: &DriveClient, path: &str) -> Result<()> {
     let is_there = |refused: &Refused| refused.code == "exists" && refused.fields["what"] != "file";
     match client.call::<Entry>("/files/create_folder", &json!({ "path": path })).await {
         Err(error) if error.downcast_ref().is_some_and(is_there) => Ok(()),
-        made => made.map(drop).with_context(|| format!("cannot create the folder {path} in the drive")),
+        made => made.map(drop).with_context(|| {
+            say!("cannot create the folder {path} in the drive", "드라이브에 {path} 폴더를 만들 수 없습니다")
+        }),
     }
 }
 
@@ -213,7 +222,9 @@ async fn send_as_it_is(
     let memory = home.join(format!("parallel-upload-{}.json", fingerprint(client, file)));
     let existing = if file.bytes > PIECE_BYTES { existing(client, &file.path).await? } else { None };
     let existing = match existing {
-        Some(Entry::Folder(_)) => bail!("{} is a folder in the drive", file.path),
+        Some(Entry::Folder(_)) => {
+            bail!(say!("{} is a folder in the drive", "드라이브의 {} 항목은 폴더입니다", file.path))
+        }
         Some(Entry::File(existing)) => Some(existing),
         _ => None,
     };
@@ -278,7 +289,7 @@ async fn send_whole(client: &DriveClient, file: &Upload, seen: &HashedFile) -> R
 }
 
 /// Returns the entry that exists at this path in the drive, if there is one.
-async fn existing(client: &DriveClient, path: &str) -> Result<Option<Entry>> {
+pub async fn existing(client: &DriveClient, path: &str) -> Result<Option<Entry>> {
     match client.call("/files/metadata", &json!({ "path": path })).await {
         Err(error) if is_refused(&error, "not_found") => Ok(None),
         existing => existing.map(Some),
@@ -286,7 +297,11 @@ async fn existing(client: &DriveClient, path: &str) -> Result<Option<Entry>> {
 }
 
 fn taken(file: &Upload) -> anyhow::Error {
-    anyhow!("{} already exists with different contents: use --overwrite to store a new revision", file.path)
+    anyhow!(say!(
+        "{} already exists with different contents: use --overwrite to store a new revision",
+        "내용이 다른 {} 파일이 이미 있습니다. 새 버전으로 저장하려면 --overwrite를 쓰세요",
+        file.path
+    ))
 }
 
 /// Identifies the upload of a local file to a path in a drive. The mode is not included, so that an upload that

@@ -217,6 +217,7 @@ fn variables_that_are_not_ours_are_left_alone() {
         "PATH=/bin",
         "ONGGI_ROOT_SECRET_KEY=x",
         "ONGGI_DRIVE_HOME=/x",
+        "ONGGI_LANGUAGE=ko",
         "ONGGI_NOTIFICATION_TOKEN=x",
         "ONGGI_TEST_SEED=1",
         "ONGGI_S3_SERVICE_HOST=10.0.0.1",

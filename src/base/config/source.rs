@@ -13,11 +13,12 @@ use crate::text;
 pub const DEFAULT_FILE: &str = "onggi.toml";
 
 /// Variables that begin with `ONGGI_` but are not settings: secrets, and variables that the command line reads.
-const OTHER_VARIABLES: [&str; 12] = [
+const OTHER_VARIABLES: [&str; 13] = [
     "ONGGI_CONFIG",
     "ONGGI_ENDPOINT",
     "ONGGI_CA",
     "ONGGI_DRIVE_HOME",
+    "ONGGI_LANGUAGE",
     "ONGGI_ROOT_ACCESS_KEY",
     "ONGGI_ROOT_SECRET_KEY",
     "ONGGI_MASTER_KEY",

@@ -48,7 +48,8 @@ pub struct Changed;
 impl Disk {
     pub fn open(dir: &Path, device: &str) -> Result<Self> {
         let hidden = dir.join(HIDDEN);
-        std::fs::create_dir_all(&hidden).with_context(|| format!("cannot create {}", hidden.display()))?;
+        std::fs::create_dir_all(&hidden)
+            .with_context(|| say!("cannot create {}", "{} 폴더를 만들 수 없습니다", hidden.display()))?;
         let device = device.replace(|c: char| !c.is_alphanumeric() && c != '-', " ");
         let label = format!("conflicted copy {}", device.chars().take(DEVICE_CHARS_MAX).collect::<String>());
         Ok(Self { dir: dir.to_owned(), hidden, label: label.trim().to_owned() })
@@ -66,7 +67,11 @@ impl Disk {
     /// Returns an error if the hidden directory is missing, so that an unmounted folder is not taken for an empty one.
     pub fn check(&self) -> Result<()> {
         if !self.hidden.is_dir() {
-            bail!("{} does not exist: is the disk still mounted? Nothing was changed", self.hidden.display());
+            bail!(say!(
+                "{} does not exist: is the disk still mounted? Nothing was changed",
+                "{} 폴더가 없습니다. 디스크가 마운트되어 있는지 확인하세요. 아무것도 바꾸지 않았습니다",
+                self.hidden.display()
+            ));
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use futures::StreamExt;
+use onggi_client::language::pick;
 use onggi_client::progress::{Line, bar};
 use onggi_storage_engine::env::spawn_blocking;
 
@@ -106,7 +107,13 @@ impl Engine {
     /// Lists the keys of local entries that cannot be synced, each with a text that has its path and the reason.
     pub fn unsyncable(&self) -> impl Iterator<Item = (String, String)> {
         let twin = |key: &String| {
-            (key.clone(), format!("{key}: only one of several names that differ in case or accents is synced"))
+            (
+                key.clone(),
+                say!(
+                    "{key}: only one of several names that differ in case or accents is synced",
+                    "{key}: 대소문자나 악센트만 다른 이름은 하나만 동기화합니다"
+                ),
+            )
         };
         let told = self.trees.unsyncable.iter().filter(|(_, why)| !why.is_empty());
         told.map(|(key, why)| (key.clone(), why.clone())).chain(self.trees.twins.iter().map(twin))
@@ -158,7 +165,10 @@ impl Engine {
             .retain(|one| !(matches!(one.action, Action::Upload { .. } | Action::MakeRemote) && must_wait(&one.key)));
         for operation in &operations {
             if self.trees.is_read_only && matches!(operation.action, Action::Upload { .. } | Action::MakeRemote) {
-                let why = "the folder is shared read-only, so this stays on this machine only";
+                let why = pick(
+                    "the folder is shared read-only, so this stays on this machine only",
+                    "읽기 전용으로 공유된 폴더여서 이 기기에만 남습니다",
+                );
                 outcome.problems.insert(operation.key.clone(), why.to_owned());
             }
         }
@@ -336,21 +346,34 @@ impl std::ops::AddAssign for Counts {
 impl std::fmt::Display for Counts {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let all = [
-            (self.uploaded, "uploaded"),
-            (self.downloaded, "downloaded"),
-            (self.moved, "moved"),
-            (self.folders_made, if self.folders_made == 1 { "folder created" } else { "folders created" }),
-            (self.removed_here, "deleted locally"),
-            (self.removed_there, "deleted from the drive"),
-            (self.adjusted, "given another date or permission"),
+            (self.uploaded, pick("uploaded", "업로드")),
+            (self.downloaded, pick("downloaded", "다운로드")),
+            (self.moved, pick("moved", "이동")),
+            (
+                self.folders_made,
+                pick(if self.folders_made == 1 { "folder created" } else { "folders created" }, "폴더 생성"),
+            ),
+            (self.removed_here, pick("deleted locally", "로컬에서 삭제")),
+            (self.removed_there, pick("deleted from the drive", "드라이브에서 삭제")),
+            (self.adjusted, pick("given another date or permission", "날짜 또는 권한 변경")),
             (
                 self.set_aside,
-                if self.set_aside == 1 { "kept as a conflicted copy" } else { "kept as conflicted copies" },
+                pick(
+                    if self.set_aside == 1 { "kept as a conflicted copy" } else { "kept as conflicted copies" },
+                    "충돌 사본으로 보관",
+                ),
             ),
         ];
-        let some: Vec<String> =
-            all.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{count} {what}")).collect();
-        formatter.write_str(if some.is_empty() { "nothing to do" } else { "" })?;
+        let some: Vec<String> = all
+            .iter()
+            .filter(|(count, _)| *count > 0)
+            .map(|(count, what)| say!("{count} {what}", "{what} {count}개"))
+            .collect();
+        formatter.write_str(if some.is_empty() {
+            pick("nothing to do", "동기화할 것이 없습니다")
+        } else {
+            ""
+        })?;
         formatter.write_str(&some.join(", "))
     }
 }

@@ -148,7 +148,13 @@ fn read_patterns(files: &[PathBuf]) -> Result<Option<Patterns>> {
     for file in files {
         let read = read_lines(file);
         if read.is_ok() || file.symlink_metadata().is_ok() {
-            texts.push(read.with_context(|| format!("the sync stops, because it cannot read {}", file.display()))?);
+            texts.push(read.with_context(|| {
+                say!(
+                    "the sync stops, because it cannot read {}",
+                    "{} 파일을 읽을 수 없어 동기화를 중지합니다",
+                    file.display()
+                )
+            })?);
         }
     }
     Ok((!texts.is_empty()).then(|| Patterns::of_lines(&texts.join("\n"))).transpose()?)
@@ -157,7 +163,10 @@ fn read_patterns(files: &[PathBuf]) -> Result<Option<Patterns>> {
 fn read_lines(file: &Path) -> Result<String> {
     let found = file.metadata()?;
     if !found.is_file() || found.len() > IGNORE_FILE_BYTES_MAX {
-        bail!("it must be a file of at most {IGNORE_FILE_BYTES_MAX} bytes");
+        bail!(say!(
+            "it must be a file of at most {IGNORE_FILE_BYTES_MAX} bytes",
+            "{IGNORE_FILE_BYTES_MAX}바이트 이하의 파일이어야 합니다"
+        ));
     }
     let bytes = std::fs::read(file)?;
     let read = text::read(&bytes);

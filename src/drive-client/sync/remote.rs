@@ -40,7 +40,12 @@ impl RemoteTree {
             }
             found => found?,
         };
-        let Entry::Folder(folder) = found else { bail!("{path} is a file in the drive, not a folder") };
+        let Entry::Folder(folder) = found else {
+            bail!(say!(
+                "{path} is a file in the drive, not a folder",
+                "드라이브의 {path} 항목은 폴더가 아니라 파일입니다"
+            ))
+        };
         let path = folder.path.trim_end_matches('/').to_owned();
         Ok(Self { id: folder.id, path, excluded, cursor: None })
     }
@@ -84,13 +89,24 @@ impl RemoteTree {
         let found: Entry = client.call("/files/metadata", &argument).await.map_err(|error| {
             let is_missing =
                 error.downcast_ref::<Refused>().is_some_and(|refused| refused.status == StatusCode::NOT_FOUND);
-            let gone = || format!("{} no longer exists in the drive; the local folder was not changed", self.path);
+            let gone = || {
+                say!(
+                    "{} no longer exists in the drive; the local folder was not changed",
+                    "드라이브에 {} 폴더가 더 이상 없습니다. 로컬 폴더는 바꾸지 않았습니다",
+                    self.path
+                )
+            };
             if is_missing { error.context(Stopped(gone())) } else { error }
         })?;
         match found {
             Entry::Folder(folder) if folder.path.trim_end_matches('/') == self.path => Ok(()),
             now => {
-                let moved = format!("{} was moved to {}: restart the sync with the new path", self.path, now.path());
+                let moved = say!(
+                    "{} was moved to {}: restart the sync with the new path",
+                    "{} 폴더가 {} 위치로 이동했습니다. 새 경로로 동기화를 다시 시작하세요",
+                    self.path,
+                    now.path()
+                );
                 Err(Stopped(moved).into())
             }
         }

@@ -38,7 +38,12 @@ pub fn hold(trees: &mut Trees, temporary: &[Temporary]) {
             is_renamed || file.path.strip_suffix(".tmp").is_some_and(|stem| key(stem) == *at)
         };
         if let Some(file) = temporary.iter().find(is_of_it) {
-            let why = format!("{}: a program seems to be saving it through {}", synced.local_path, file.path);
+            let why = say!(
+                "{}: a program seems to be saving it through {}",
+                "{}: 다른 프로그램이 {} 파일을 거쳐 저장하는 중인 것 같습니다",
+                synced.local_path,
+                file.path
+            );
             trees.unsyncable.entry(at.clone()).or_insert(why);
         }
     }

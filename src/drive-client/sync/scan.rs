@@ -10,6 +10,7 @@ use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
+use onggi_client::language::{self, pick};
 use onggi_services::drive::name;
 
 use crate::attributes::{is_executable, is_private};
@@ -43,10 +44,10 @@ pub fn scan(dir: &Path, root: &str, excluded: &Excluded, trees: &mut Trees) -> R
         match listed {
             Ok(entries) => folders.extend(scan.folder(&folder, entries)),
             Err(error) if folder.is_empty() => {
-                return Err(error).with_context(|| format!("cannot read {}", dir.display()));
+                return Err(error).with_context(|| say!("cannot read {}", "{} 폴더를 읽을 수 없습니다", dir.display()));
             }
             Err(error) if error.kind() == ErrorKind::NotFound => scan.is_busy = true,
-            Err(error) => scan.refuse(&folder, format!("cannot be read: {error}")),
+            Err(error) => scan.refuse(&folder, say!("cannot be read: {error}", "읽을 수 없습니다: {error}")),
         }
     }
     let Scan { found, temporary, is_busy, .. } = scan;
@@ -94,8 +95,10 @@ impl Scan<'_> {
                 continue;
             }
             match name.to_str().map(|_| name::tree_path(&format!("{}/{path}", self.root))) {
-                None => self.refuse(&path, "its name is not valid UTF-8".to_owned()),
-                Some(Err(rule)) => self.refuse(&path, rule.to_string()),
+                None => {
+                    self.refuse(&path, pick("its name is not valid UTF-8", "이름이 올바른 UTF-8이 아닙니다").to_owned())
+                }
+                Some(Err(rule)) => self.refuse(&path, language::current().refusal("name_invalid", &rule.to_string())),
                 Some(Ok(_)) => by_key.entry(key(&path)).or_default().push((path, entry)),
             }
         }
@@ -124,7 +127,7 @@ impl Scan<'_> {
                 return false;
             }
             Err(error) => {
-                self.refuse(&path, format!("cannot be read: {error}"));
+                self.refuse(&path, say!("cannot be read: {error}", "읽을 수 없습니다: {error}"));
                 return false;
             }
         };
@@ -141,7 +144,7 @@ impl Scan<'_> {
                     return false;
                 }
                 Err(error) => {
-                    self.refuse(&path, format!("cannot be read: {error}"));
+                    self.refuse(&path, say!("cannot be read: {error}", "읽을 수 없습니다: {error}"));
                     return false;
                 }
             }
@@ -182,7 +185,11 @@ fn join(folder: &str, name: &str) -> String {
 }
 
 fn kind(metadata: &Metadata) -> &'static str {
-    if metadata.is_symlink() { "is a symbolic link" } else { "is neither a file nor a folder" }
+    if metadata.is_symlink() {
+        pick("is a symbolic link", "심볼릭 링크입니다")
+    } else {
+        pick("is neither a file nor a folder", "파일도 폴더도 아닙니다")
+    }
 }
 
 pub fn stamp(metadata: &Metadata) -> Stamp {

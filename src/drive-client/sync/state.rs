@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
+use onggi_client::language::pick;
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use serde::{Deserialize, Serialize};
 
@@ -32,7 +33,7 @@ pub struct State {
 
 /// A write to the state database failed. The database must be opened again before further writes.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot write the state of the sync")]
+#[error("{}", pick("cannot write the state of the sync", "동기화 상태를 저장할 수 없습니다"))]
 pub struct StateNotWritten;
 
 /// A change to the state database.
@@ -60,7 +61,9 @@ impl State {
 
     fn open_or_make(file: &Path, pair: &Pair) -> Result<Self> {
         let database = Database::create(file).map_err(|error| match error {
-            redb::DatabaseError::DatabaseAlreadyOpen => anyhow::anyhow!("this folder is already being synced"),
+            redb::DatabaseError::DatabaseAlreadyOpen => {
+                anyhow::anyhow!(pick("this folder is already being synced", "이 폴더는 이미 동기화 중입니다"))
+            }
             redb::DatabaseError::Storage(redb::StorageError::Io(error)) => {
                 anyhow::anyhow!(error).context(StateNotWritten)
             }
@@ -77,12 +80,14 @@ impl State {
             let mut about = write.open_table(ABOUT)?;
             let known = about.get("pair")?.map(|bytes| serde_json::from_slice::<Pair>(bytes.value())).transpose();
             match known.context("cannot read the state of the sync; was it written by another version of onggi?")? {
-                Some(known) if known != *pair => bail!(
+                Some(known) if known != *pair => bail!(say!(
                     "this folder is already synced with another folder of {} at {}. To sync it with this one, delete .onggi-sync in \
                      the local folder; both folders are then merged, and nothing is deleted",
+                    "이 폴더는 이미 {} 님({})의 다른 폴더와 동기화되어 있습니다. 지금 지정한 폴더와 동기화하려면 \
+                     로컬 폴더의 .onggi-sync를 삭제하세요. 그러면 두 폴더가 합쳐지며 아무것도 삭제되지 않습니다",
                     known.user,
                     known.endpoint
-                ),
+                )),
                 Some(_) => {}
                 None => {
                     about.insert("pair", serde_json::to_vec(pair)?.as_slice())?;

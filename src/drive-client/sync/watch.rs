@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use onggi_client::language::pick;
 use rustix::fs::inotify::{CreateFlags, WatchFlags, add_watch, init, remove_watch};
 use rustix::io::Errno;
 use serde_json::{Value, json};
@@ -115,14 +116,18 @@ impl Watch {
     /// Returns a message for the user if not all folders can be watched.
     pub fn problem(&self) -> Option<&'static str> {
         (!self.is_complete).then_some(match self.events {
-            Some(_) => {
+            Some(_) => pick(
                 "the system cannot watch all folders, so some changes are only found after up to a minute: increase \
-                 fs.inotify.max_user_watches"
-            }
-            None => {
+                 fs.inotify.max_user_watches",
+                "시스템이 모든 폴더를 감시하지 못해 일부 변경은 최대 1분 뒤에 발견됩니다. \
+                 fs.inotify.max_user_watches 값을 늘리세요",
+            ),
+            None => pick(
                 "the system cannot watch any folder, so changes are only found after up to a minute: increase \
-                 fs.inotify.max_user_instances"
-            }
+                 fs.inotify.max_user_instances",
+                "시스템이 폴더를 감시하지 못해 변경은 최대 1분 뒤에 발견됩니다. \
+                 fs.inotify.max_user_instances 값을 늘리세요",
+            ),
         })
     }
 

@@ -1,0 +1,78 @@
+"""The command line as people type it: in Korean, and with a folder as the target of `put`, `mv` and `cp`."""
+
+import json
+import pty
+import subprocess
+
+import pytest
+
+from drive_user import PASSWORD, sign_up
+from server import Server
+from test_single_sign_on import BINARY
+
+KOREAN = {"ONGGI_LANGUAGE": "ko"}
+LOCALE = {"LANG": "ko_KR.UTF-8"}
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory):
+    server = Server.start(BINARY, tmp_path_factory.mktemp("command-line"), tls=True)
+    yield server
+    server.stop()
+
+
+def onggi(*command, variables, stdout=subprocess.PIPE, text=""):
+    streams = {"input": text, "stdout": stdout, "stderr": subprocess.PIPE}
+    return subprocess.run([BINARY, *command], env=variables, encoding="utf-8", timeout=60, check=False, **streams)
+
+
+def test_korean_is_for_people_and_english_for_programs(server):
+    def admin(variables, *command, **more):
+        keys = {"ONGGI_ROOT_ACCESS_KEY": server.endpoint.access_key, "ONGGI_ROOT_SECRET_KEY": server.endpoint.secret_key}
+        return onggi("admin", "--endpoint", server.web, "--data-dir", server.data_dir, *command, variables=keys | variables, **more)
+
+    def at_terminal(variables, *command):
+        screen, terminal = pty.openpty()
+        with open(screen, "rb", buffering=0) as reader, open(terminal, "wb") as writer:
+            assert admin(variables, *command, stdout=writer).returncode == 0
+            return reader.read(4096).decode(errors="replace")
+
+    sign_up(BINARY, server, "ana")
+    assert admin(KOREAN, "team", "create", "choir").stdout.startswith("이름   구성원")
+    assert admin(KOREAN, "team", "add", "choir", "ana").stdout == "ana 님은 choir 팀의 구성원입니다\n"
+    assert json.loads(admin(KOREAN, "team", "remove", "choir", "ana", "--json").stdout) == {"done": "ana was removed from team choir"}
+    assert "사용법: onggi admin team" in admin(KOREAN, "team", "--help").stdout
+
+    refused = ["user", "disable", "nobody"]
+    korean, english = admin(KOREAN, *refused).stderr, admin({}, *refused).stderr
+    assert not korean.isascii() and korean.endswith(" (NotFound)\n") and "no such user" in english
+    assert admin(KOREAN, *refused, "--json").stderr == admin({}, *refused, "--json").stderr
+    assert admin(KOREAN, "user", "limit", "ana", "--requests", "100").stdout.startswith("종류")
+    assert admin(KOREAN, "limits").stdout.startswith("KIND"), "the other commands of operators stay English"
+
+    assert admin(LOCALE, "team", "list").stdout.startswith("NAME")
+    assert at_terminal(LOCALE, "team", "list").startswith("이름")
+    assert at_terminal(LOCALE | {"ONGGI_LANGUAGE": "en"}, "team", "list").startswith("NAME")
+
+
+def test_the_root_and_folders_with_a_slash_are_targets(server, tmp_path):
+    def drive(*command, text=""):
+        done = onggi("drive", "--home", tmp_path / "home", *command, variables=KOREAN, text=text)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    sign_up(BINARY, server, "ben")
+    drive("login", server.web, "--user", "ben", "--password-stdin", "--ca", server.endpoint.ca_file, text=PASSWORD)
+    (tmp_path / "a.txt").write_text("a")
+    assert drive("put", tmp_path / "a.txt", "/") == "파일 1개, 1 B\n"
+    drive("put", tmp_path / "a.txt", "--to", "/one/")
+    drive("mkdir", "/two")
+    for command, source, target, path in [
+        ("mv", "/a.txt", "/two/", "/two/a.txt"),
+        ("cp", "/one/a.txt", "/", "/a.txt"),
+        ("mv", "/one/", "/two/", "/two/one"),
+        ("mv", "/two/one", "/", "/one"),
+        ("mv", "/one/", "/new/", "/new"),
+        ("mv", "/new/", "/New/", "/New"),
+    ]:
+        assert json.loads(drive("--json", command, source, target))["path"] == path
