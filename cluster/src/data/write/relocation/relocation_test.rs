@@ -10,8 +10,8 @@ use tokio::time::{sleep, timeout};
 use crate::data::DataKey;
 use crate::data::blob_changes::BlobLayout;
 use crate::data::testing::test_nodes::{CHUNK_BYTES, OWNER, TestNodes, body, layout_of};
-use crate::data::write::Way;
 use crate::data::write::replicated_blob::Waited;
+use crate::data::write::{BlobWriter, Way};
 use crate::error::Result;
 use crate::id::{BlobId, NodeId, VolumeId};
 use crate::metadata::volume::VolumeRecord;
@@ -44,6 +44,17 @@ fn freed_volumes(nodes: &TestNodes) -> Vec<u32> {
     volumes
 }
 
+/// The chunk goes to volume 1 on `first`, where the slow disk hangs. Then volume 2 is added on `other`.
+async fn send_first_chunk(body: &Bytes, first: &[u64], other: &[u64], data_shards: u16) -> (TestNodes, BlobWriter) {
+    let nodes = TestNodes::start(4, 3).await;
+    add_volume(&nodes, 1, first, data_shards);
+    hang(&nodes, SLOW);
+    let mut writer = nodes.node(1).data.client().blob_writer(OWNER, false);
+    writer.push(body.slice(..CHUNK_BYTES as usize)).await.expect("goes on its way");
+    add_volume(&nodes, 2, other, data_shards);
+    (nodes, writer)
+}
+
 /// A short body waits for its sync, and a long one before its third chunk.
 #[tokio::test(start_paused = true)]
 async fn a_body_that_needs_a_slow_disk_moves_to_another_volume() {
@@ -74,13 +85,8 @@ async fn the_body_of_a_slow_client_moves_after_its_append_has_timed_out() {
     let chunk_bytes = CHUNK_BYTES as usize;
     for (first, other, data_shards) in [(&[2, 3][..], &[2, 4][..], 0), (&[3, 2, 1][..], &[1, 2, 4][..], 2)] {
         for bytes in [chunk_bytes, 3 * chunk_bytes + 1000] {
-            let nodes = TestNodes::start(4, 3).await;
-            add_volume(&nodes, 1, first, data_shards);
-            hang(&nodes, SLOW);
             let body = body(bytes, 1);
-            let mut writer = nodes.node(1).data.client().blob_writer(OWNER, false);
-            writer.push(body.slice(..chunk_bytes)).await.expect("goes on its way");
-            add_volume(&nodes, 2, other, data_shards);
+            let (nodes, mut writer) = send_first_chunk(&body, first, other, data_shards).await;
             nodes.network.set_slow(&[SLOW]);
             sleep(Duration::from_secs(15)).await;
             writer.push(body.slice(chunk_bytes..)).await.expect("goes on its way");
@@ -99,13 +105,8 @@ async fn the_body_of_a_slow_client_moves_after_the_hang_is_over() {
     let chunk_bytes = CHUNK_BYTES as usize;
     for (first, other, data_shards) in [(&[2, 3][..], &[2, 4][..], 0), (&[3, 2, 1][..], &[1, 2, 4][..], 2)] {
         for (bytes, recovers) in [(chunk_bytes, true), (3 * chunk_bytes + 1000, true), (2 * chunk_bytes, false)] {
-            let nodes = TestNodes::start(4, 3).await;
-            add_volume(&nodes, 1, first, data_shards);
-            hang(&nodes, SLOW);
             let body = body(bytes, 1);
-            let mut writer = nodes.node(1).data.client().blob_writer(OWNER, false);
-            writer.push(body.slice(..chunk_bytes)).await.expect("goes on its way");
-            add_volume(&nodes, 2, other, data_shards);
+            let (nodes, mut writer) = send_first_chunk(&body, first, other, data_shards).await;
             add_volume(&nodes, 3, first, data_shards);
             sleep(Duration::from_secs(15)).await;
             if recovers {
