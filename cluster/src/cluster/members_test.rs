@@ -37,6 +37,7 @@ use crate::raft::RaftOptions;
 use crate::testing::{TestEngine, initialize, new_node, put_object};
 
 mod canary_test;
+mod full_disks_test;
 mod held_view_test;
 mod releases_test;
 mod split_test;

@@ -11,6 +11,7 @@ use futures::future::{BoxFuture, ready};
 use onggi_storage_engine::disk::WriteFor;
 use onggi_storage_engine::env::spawn;
 use onggi_storage_engine::format::Record;
+use openraft::EntryPayload;
 use openraft::errors::RaftError;
 use openraft::raft::AppendEntriesResponse;
 use openraft::storage::Snapshot;
@@ -80,9 +81,10 @@ impl Service {
             return Err(Error::new(ErrorKind::Unavailable, "this replica is installing a snapshot"));
         }
         // If the disk is full, the leader continues with the other members, and sends this again.
-        match request.entries.is_empty() {
+        match request.entries.iter().all(|entry| matches!(entry.payload, EntryPayload::Blank)) {
             // Reads need this answer, and it stores no vote.
-            true if group.has_vote(&request.vote) => group.disk.poison().check()?,
+            true if request.entries.is_empty() && group.has_vote(&request.vote) => group.disk.poison().check()?,
+            // A new leader serves no read until its blank entry is committed.
             true => group.disk.admit(WriteFor::Voting)?,
             false => group.disk.admit(WriteFor::Changing)?,
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use onggi_storage_engine::disk::Reserve;
 use onggi_storage_engine::env::{DiskFile, FileSystem, OpenMode, RealDisk};
 use parking_lot::Mutex;
 
@@ -13,6 +14,8 @@ use parking_lot::Mutex;
 pub struct Faults {
     pub syncs_fail: AtomicBool,
     pub full: AtomicBool,
+    /// Enough space for votes, but not for changes.
+    pub nearly_full: AtomicBool,
     /// Reads wait while this is set.
     pub reads_held: AtomicBool,
     /// The contents of snapshot files, which are removed soon after they were written.
@@ -62,6 +65,9 @@ impl FileSystem for FaultyDisk {
     }
 
     fn free_bytes(&self, path: &Path) -> io::Result<u64> {
+        if self.faults.nearly_full.load(Ordering::Relaxed) {
+            return Ok(Reserve::default().vote_bytes);
+        }
         if self.faults.full.load(Ordering::Relaxed) { Ok(0) } else { RealDisk.free_bytes(path) }
     }
 

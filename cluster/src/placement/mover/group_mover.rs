@@ -36,6 +36,9 @@ const SPREAD_INTERVAL: Duration = Duration::from_secs(5);
 const SPREAD_GROUPS_MAX: usize = 8;
 /// After this time a step is given up and the group checked again, because its members and leader may have changed.
 const STEP_TIME_MAX: Duration = Duration::from_secs(5);
+/// A full disk keeps its groups for so long, until the others have measured and reported their space. They may share its
+/// file system, and a hand-over to a disk that is too full to vote would leave the group without a leader.
+const SPACE_KNOWN_AFTER: Duration = Duration::from_secs(3);
 
 /// Returns whether a node has every byte that a group's records name.
 pub type HasBytes = Arc<dyn Fn(NodeId, GroupId) -> BoxFuture<'static, Result<bool>> + Send + Sync>;
@@ -58,6 +61,7 @@ impl GroupMover {
     /// Runs until dropped.
     pub async fn run(mut self) {
         let mut next_spread = Instant::now() + SPREAD_INTERVAL;
+        let mut full_since: Option<Instant> = None;
         loop {
             let placement = self.parts.placement.now();
             let led = self.parts.groups.all().into_iter().filter(|group| group.is_leader());
@@ -65,6 +69,7 @@ impl GroupMover {
             // This node may become the leader of a group that another one leads at the moment.
             let is_quiet = due.is_empty() && !placement.has_moves();
             join_all(due.into_iter().map(|group| self.carry(group, &placement))).await;
+            full_since = self.is_full(self.parts.node).then(|| full_since.unwrap_or_else(Instant::now));
             if self.parts.metadata.clock().status().is_far_off() {
                 let here = host_of(self.parts.node, &placement);
                 self.step_down(&placement, |_, node| host_of(node, &placement) != here).await;
@@ -73,7 +78,9 @@ impl GroupMover {
                 let has_space = |node: &&NodeId| self.parts.peers.is_up(**node) && !self.is_full(**node);
                 let can_elect =
                     |voters: &BTreeSet<NodeId>| voters.iter().filter(has_space).count() >= majority(voters.len());
-                self.step_down(&placement, |voters, node| !self.is_full(node) && can_elect(voters)).await;
+                if full_since.is_some_and(|since| since.elapsed() >= SPACE_KNOWN_AFTER) {
+                    self.step_down(&placement, |voters, node| !self.is_full(node) && can_elect(voters)).await;
+                }
             } else if next_spread <= Instant::now() {
                 if let Err(error) = self.spread_leaders(&placement).await {
                     tracing::debug!(%error, "cannot hand over a group");

@@ -1,0 +1,82 @@
+//! Another program fills a file system that all disks share: reads go on, and writes are refused as `Full`.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::sleep;
+
+use super::{FIRST, Nodes, WAIT_MAX, get, make_bucket, put};
+use crate::error::ErrorKind;
+use crate::id::{BucketId, GroupId, NodeId, UserId};
+
+const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+
+fn body() -> Bytes {
+    Bytes::from_static(b"small")
+}
+
+/// Returns three nodes that all have one object, with its bucket and group.
+async fn with_object() -> (Nodes, BucketId, GroupId) {
+    let mut nodes = Nodes::found().await;
+    let bucket = make_bucket(nodes.on(FIRST)).await;
+    put(nodes.on(FIRST), bucket, "kept", &body()).await.unwrap();
+    for node in [NodeId(2), NodeId(3)] {
+        nodes.admit(node).await;
+        nodes.run(node).await;
+    }
+    nodes.placed_on(&[1, 2, 3]).await;
+    for node in ALL {
+        get(nodes.on(node), bucket, "kept").await.unwrap();
+    }
+    let group = nodes.on(FIRST).placement().group_of(UserId::ROOT.owner_key());
+    (nodes, bucket, group)
+}
+
+async fn check_until_space_is_free(mut nodes: Nodes, bucket: BucketId) {
+    for node in ALL {
+        assert_eq!(get(nodes.on(node), bucket, "kept").await.unwrap(), body());
+        assert_eq!(put(nodes.on(node), bucket, "new", &body()).await.unwrap_err().kind(), ErrorKind::Full);
+    }
+    for node in ALL {
+        nodes.faults[&node].nearly_full.store(false, Ordering::Relaxed);
+        nodes.set_full(node, false);
+    }
+    // The leader remembers for a moment which followers have refused entries.
+    let stored = async {
+        while put(nodes.on(FIRST), bucket, "new", &body()).await.is_err() {
+            sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::time::timeout(WAIT_MAX, stored).await.unwrap();
+    for node in ALL {
+        nodes.stop(node).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_disk_that_first_notices_a_full_file_system_keeps_its_groups() {
+    let (nodes, bucket, group) = with_object().await;
+    let leader = nodes.wait_for_leader(group).await;
+    nodes.set_full(leader, true);
+    sleep(Duration::from_millis(1200)).await;
+    for node in ALL {
+        nodes.set_full(node, true);
+    }
+    sleep(Duration::from_secs(4)).await;
+    assert_eq!(nodes.leader_of(group), Some(leader));
+    check_until_space_is_free(nodes, bucket).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_is_elected_on_nearly_full_disks_serves_reads() {
+    let (nodes, bucket, group) = with_object().await;
+    for node in ALL {
+        nodes.faults[&node].nearly_full.store(true, Ordering::Relaxed);
+        nodes.on(node).engine().disk().health().refresh().unwrap();
+    }
+    let leader = nodes.wait_for_leader(group).await;
+    let successor = ALL.into_iter().find(|node| *node != leader).unwrap();
+    nodes.on(leader).groups().find(group).unwrap().transfer_leader(successor, WAIT_MAX).await.unwrap();
+    check_until_space_is_free(nodes, bucket).await;
+}
