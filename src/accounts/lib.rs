@@ -30,10 +30,10 @@ use onggi_services::mail::MailService;
 use onggi_services::{Secret, Services};
 use onggi_web::auth::{AuthError, COOKIE_NAME, Result, authenticate};
 use onggi_web::headers::private;
+use onggi_web::routes;
 use onggi_web::routes::routed;
 use serde::Serialize;
 use utoipa_axum::router::UtoipaMethodRouter;
-use utoipa_axum::routes;
 
 use crate::login_flow::WaitingCodes;
 

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::middleware::from_fn_with_state;
-use axum::routing::{any, delete, get, patch, post, put};
 use futures::future::BoxFuture;
 use onggi_cluster::id::{NodeId, UserId};
 use onggi_cluster::metadata::bucket::Ownership;
@@ -14,6 +13,7 @@ use onggi_regions::RegionComparison;
 use onggi_s3::auth::{AuthOptions, Authenticator};
 use onggi_s3::webhooks::Webhooks;
 use onggi_services::{Error, Principal, Services};
+use onggi_web::routes::{any, delete, get, patch, post, put};
 
 use crate::auth::{SIGNING_SERVICE, require_admin};
 use crate::error::{AdminError, Result};
@@ -85,45 +85,48 @@ impl AdminApi {
         // `nest` would strip the prefix from the path, but the signature covers the whole path.
         let path = |rest: &str| format!("{PATH_PREFIX}{rest}");
         Router::new()
-            .route(&path("/users"), get(list_users).post(create_user))
-            .route(&path("/users/{name}"), delete(delete_user).patch(update_user))
+            .route(&path("/users"), get(list_users).merge(post(create_user)))
+            .route(&path("/users/{name}"), delete(delete_user).merge(patch(update_user)))
             .route(&path("/users/{name}/handover"), post(hand_over))
             .route(
                 &path("/users/{name}/second-factor"),
-                get(second_factor::show).patch(second_factor::require).delete(second_factor::reset),
+                get(second_factor::show).merge(patch(second_factor::require)).merge(delete(second_factor::reset)),
             )
-            .route(&path("/second-factor"), get(second_factor::list).patch(second_factor::require_of_all))
-            .route(&path("/users/{name}/keys"), get(list_keys).post(create_key))
-            .route(&path("/keys/{access_key}"), delete(delete_key).patch(update_key))
-            .route(&path("/teams"), get(teams::list).post(teams::create))
+            .route(&path("/second-factor"), get(second_factor::list).merge(patch(second_factor::require_of_all)))
+            .route(&path("/users/{name}/keys"), get(list_keys).merge(post(create_key)))
+            .route(&path("/keys/{access_key}"), delete(delete_key).merge(patch(update_key)))
+            .route(&path("/teams"), get(teams::list).merge(post(teams::create)))
             .route(&path("/teams/{name}"), delete(teams::delete))
-            .route(&path("/teams/{name}/members"), get(teams::members).post(teams::add))
+            .route(&path("/teams/{name}/members"), get(teams::members).merge(post(teams::add)))
             .route(&path("/teams/{name}/members/{user}"), delete(teams::remove))
-            .route(&path("/spaces"), get(spaces::list).post(spaces::create))
-            .route(&path("/spaces/{name}"), delete(spaces::delete).patch(spaces::update))
-            .route(&path("/spaces/{name}/members"), get(spaces::members).post(spaces::add))
+            .route(&path("/spaces"), get(spaces::list).merge(post(spaces::create)))
+            .route(&path("/spaces/{name}"), delete(spaces::delete).merge(patch(spaces::update)))
+            .route(&path("/spaces/{name}/members"), get(spaces::members).merge(post(spaces::add)))
             .route(&path("/spaces/{name}/members/{user}"), delete(spaces::remove))
             .route(&path("/spaces/{name}/teams/{team}"), delete(spaces::remove_team))
-            .route(&path("/encryption-keys"), get(encryption_keys::list).post(encryption_keys::create))
-            .route(&path("/encryption-keys/{name}"), delete(encryption_keys::delete).patch(encryption_keys::update))
+            .route(&path("/encryption-keys"), get(encryption_keys::list).merge(post(encryption_keys::create)))
+            .route(
+                &path("/encryption-keys/{name}"),
+                delete(encryption_keys::delete).merge(patch(encryption_keys::update)),
+            )
             .route(&path("/encryption-keys/{name}/rotate"), post(encryption_keys::rotate))
-            .route(&path("/buckets"), get(list_buckets).post(create_bucket))
-            .route(&path("/buckets/{name}"), delete(delete_bucket).patch(update_bucket))
+            .route(&path("/buckets"), get(list_buckets).merge(post(create_bucket)))
+            .route(&path("/buckets/{name}"), delete(delete_bucket).merge(patch(update_bucket)))
             .route(&path("/setup"), post(apply_setup))
-            .route(&path("/rate-limits"), get(rate_limits::list).post(rate_limits::set))
-            .route(&path("/tokens"), get(list_tokens).post(create_token))
+            .route(&path("/rate-limits"), get(rate_limits::list).merge(post(rate_limits::set)))
+            .route(&path("/tokens"), get(list_tokens).merge(post(create_token)))
             .route(&path("/tokens/{id}"), delete(revoke_token))
             .route(&path("/nodes"), get(list_nodes))
             .route(&path("/nodes/{id}"), patch(update_node))
             .route(&path("/region-tokens"), post(create_region_token))
-            .route(&path("/regions"), get(list_regions).post(add_region))
-            .route(&path("/regions/{name}"), patch(update_region).delete(remove_region))
-            .route(&path("/notification-targets"), get(list_notification_targets).post(add_notification_target))
+            .route(&path("/regions"), get(list_regions).merge(post(add_region)))
+            .route(&path("/regions/{name}"), patch(update_region).merge(delete(remove_region)))
+            .route(&path("/notification-targets"), get(list_notification_targets).merge(post(add_notification_target)))
             .route(&path("/notification-targets/{name}"), delete(remove_notification_target))
             .route(&path("/mail"), get(mail::status))
             .route(&path("/mail/test"), post(mail::send_test))
             .route(&path("/mail/invitations"), post(mail::invite))
-            .route(&path("/users/{name}/mail"), get(mail::address).post(mail::set_address))
+            .route(&path("/users/{name}/mail"), get(mail::address).merge(post(mail::set_address)))
             .route(&path("/groups"), get(list_groups))
             .route(&path("/groups/{id}/split"), post(split_group))
             .route(&path("/outboxes"), get(list_outboxes))
@@ -139,7 +142,7 @@ impl AdminApi {
             .route(&path("/backup"), get(backup::source))
             .route(&path("/backup/packs"), post(backup::packs))
             .route(&path("/backup/blobs/{blob}"), get(backup::read_blob))
-            .route(&path("/restores/{backup_ms}"), put(backup::begin).delete(backup::finish))
+            .route(&path("/restores/{backup_ms}"), put(backup::begin).merge(delete(backup::finish)))
             .route(&path("/restores/{backup_ms}/missing"), post(backup::missing))
             .route(&path("/restores/{backup_ms}/blobs/{blob}"), put(backup::put_blob))
             .route(&path("/restores/{backup_ms}/packs"), post(backup::put_pack))
@@ -148,11 +151,11 @@ impl AdminApi {
             .route(&path("/ldap/check"), post(ldap::check))
             .route(&path("/lost"), get(lost::list))
             .route(&path("/lost/declare"), post(lost::declare))
-            .route(&path("/master-key"), get(master_key::state).post(master_key::begin))
+            .route(&path("/master-key"), get(master_key::state).merge(post(master_key::begin)))
             .route(&path("/master-key/finish"), post(master_key::finish))
             .route(&path("/clock/confirm"), post(confirm_clock))
             .route(&path("/status"), get(status))
-            .route(&path("/scrub"), post(start_scrub).get(scrub_status))
+            .route(&path("/scrub"), post(start_scrub).merge(get(scrub_status)))
             .route(&path("/{*rest}"), any(async || AdminError::not_found("such admin operation")))
             .route_layer(from_fn_with_state(self.clone(), require_admin))
             .with_state(self)

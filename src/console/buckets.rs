@@ -42,12 +42,12 @@ use onggi_services::buckets::BucketSummary;
 use onggi_services::{BucketName, Error, ObjectTarget, Principal};
 use onggi_web::auth::{self, AuthError};
 use onggi_web::error_json::ErrorJson;
+use onggi_web::routes;
 use onggi_web::routes::routed;
 use onggi_web::usage_json::UsageJson;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::UtoipaMethodRouter;
-use utoipa_axum::routes;
 
 use crate::buckets::error::{BucketError, Result};
 

@@ -8,13 +8,13 @@ use std::sync::LazyLock;
 
 use axum::Router;
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use onggi_drive::operations::share;
 use onggi_web::auth::{COOKIE_NAME, CSRF_HEADER};
 use onggi_web::error_json::ErrorJson;
 use onggi_web::html::Page;
+use onggi_web::routes::get;
 use onggi_web::routes::routed;
 use utoipa::openapi::security::{ApiKey, ApiKeyValue, HttpAuthScheme, HttpBuilder, SecurityScheme};
 use utoipa::openapi::{ContentBuilder, OpenApi, PathItem, Ref, ResponseBuilder};

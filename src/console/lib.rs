@@ -12,8 +12,8 @@ pub mod description;
 use axum::Router;
 use axum::extract::Path;
 use axum::response::Response;
-use axum::routing::get;
 use http::{HeaderMap, Uri};
+use onggi_web::routes::get;
 
 use crate::assets::{Caching, Requested};
 

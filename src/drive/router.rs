@@ -15,10 +15,10 @@ use onggi_services::drive::shares::ShareService;
 use onggi_services::drive::thumbnails::Thumbnails;
 use onggi_services::presign::Presigner;
 use onggi_services::{KeyPair, Services};
+use onggi_web::routes;
 use onggi_web::routes::routed;
 use tokio_util::task::AbortOnDropHandle;
 use utoipa_axum::router::UtoipaMethodRouter;
-use utoipa_axum::routes;
 
 use crate::compat::wopi::editor::Editor;
 use crate::compat::{dropbox, google, tus, webdav, wopi};

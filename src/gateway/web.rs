@@ -7,7 +7,6 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response as WebResponse};
-use axum::routing::get;
 use axum::{Json, Router};
 use futures::FutureExt;
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
@@ -27,6 +26,7 @@ use onggi_region_api::RegionApi;
 use onggi_s3::bucket::logging::RequestFacts;
 use onggi_services::access::standing;
 use onggi_web::auth::PeerAddress;
+use onggi_web::routes::get;
 use serde_json::json;
 
 use crate::access_log::RequestId;

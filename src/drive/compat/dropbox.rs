@@ -14,7 +14,7 @@ mod upload_session;
 mod users;
 
 use axum::Router;
-use axum::routing::{get, post};
+use onggi_web::routes::{get, post};
 
 use crate::router::DriveApi;
 

@@ -10,9 +10,9 @@ pub mod query;
 pub mod revisions;
 pub mod uploads;
 
-use axum::routing::{any, get, patch, post, put};
 use axum::{Json, Router};
 use http::{HeaderMap, Uri};
+use onggi_web::routes::{any, delete, get, patch, post, put};
 use serde_json::{Value, json};
 
 use crate::compat::google::google_error::Result;
@@ -25,16 +25,16 @@ pub fn router() -> Router<DriveApi> {
     Router::new()
         .route("/discovery/v1/apis/drive/v3/rest", get(discovery))
         .route("/upload/drive/v3/files", post(uploads::create))
-        .route("/upload/drive/v3/files/{id}", patch(uploads::update).put(uploads::update))
+        .route("/upload/drive/v3/files/{id}", patch(uploads::update).merge(put(uploads::update)))
         .route("/resumable/upload/drive/v3/files", post(uploads::create))
-        .route("/resumable/upload/drive/v3/files/{id}", patch(uploads::update).put(uploads::update))
-        .route("/upload/drive/v3/sessions/{session}", put(uploads::resume).delete(resume_upload::cancel_upload))
+        .route("/resumable/upload/drive/v3/files/{id}", patch(uploads::update).merge(put(uploads::update)))
+        .route("/upload/drive/v3/sessions/{session}", put(uploads::resume).merge(delete(resume_upload::cancel_upload)))
         .route("/drive/v3/changes/startPageToken", get(changes::start_page_token))
         .route("/drive/v3/changes", get(changes::list))
-        .route("/drive/v3/files", get(files::list).post(files::create_or_list))
-        .route("/drive/v3/files/{id}", get(files::get).patch(files::update).delete(files::delete))
+        .route("/drive/v3/files", get(files::list).merge(post(files::create_or_list)))
+        .route("/drive/v3/files/{id}", get(files::get).merge(patch(files::update)).merge(delete(files::delete)))
         .route("/drive/v3/files/{id}/revisions", get(revisions::list))
-        .route("/drive/v3/files/{id}/revisions/{rev}", get(revisions::get).patch(revisions::update))
+        .route("/drive/v3/files/{id}/revisions/{rev}", get(revisions::get).merge(patch(revisions::update)))
         .route("/drive/v3/{*other}", any(google_error::not_implemented))
 }
 

@@ -8,18 +8,18 @@ mod reply;
 mod uploads;
 
 use axum::Router;
-use axum::routing::{head, options};
+use onggi_web::routes::{delete, head, options, patch, post};
 
 use crate::router::DriveApi;
 
 pub fn router() -> Router<DriveApi> {
-    let collection = || options(uploads::capabilities).post(uploads::create);
+    let collection = || options(uploads::capabilities).merge(post(uploads::create));
     Router::new().route("/files/tus", collection()).route("/files/tus/", collection()).route(
         "/files/tus/{session}",
         head(uploads::progress)
-            .patch(patch::patch)
-            .delete(uploads::terminate)
-            .post(patch::overridden)
-            .options(uploads::capabilities),
+            .merge(patch(patch::patch))
+            .merge(delete(uploads::terminate))
+            .merge(post(patch::overridden))
+            .merge(options(uploads::capabilities)),
     )
 }

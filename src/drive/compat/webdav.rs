@@ -27,7 +27,6 @@ use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{any, options};
 use http::header::{ALLOW, AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode, Uri, Version};
@@ -45,6 +44,7 @@ use onggi_services::drive::entries::Entry;
 use onggi_services::drive::name::NameRule;
 use onggi_services::drive::{DriveService, name};
 use onggi_web::auth::{self, AuthError, whole_seconds};
+use onggi_web::routes::{any, options};
 use percent_encoding::percent_decode_str;
 
 use crate::compat::webdav::mounts::{Home, Index, Mount, MountKind, Mounts, Spot};

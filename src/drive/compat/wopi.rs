@@ -11,7 +11,6 @@ use std::time::SystemTime;
 use axum::body::Body;
 use axum::extract::{FromRequestParts, Path, State};
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
 use axum::{Json, Router};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, StatusCode};
@@ -30,6 +29,7 @@ use onggi_services::drive::shares::SharedRoot;
 use onggi_services::{Error, Principal};
 use onggi_web::auth::AuthError;
 use onggi_web::headers::private;
+use onggi_web::routes::{get, post};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -52,8 +52,8 @@ pub fn router() -> Router<DriveApi> {
     Router::new()
         .route("/files/office", get(page::open))
         .route("/files/office/types", get(page::types))
-        .route(&format!("{FILES}/{{id}}"), get(check_file_info).post(other_operation))
-        .route(&format!("{FILES}/{{id}}/contents"), get(get_file).post(put_file))
+        .route(&format!("{FILES}/{{id}}"), get(check_file_info).merge(post(other_operation)))
+        .route(&format!("{FILES}/{{id}}/contents"), get(get_file).merge(post(put_file)))
 }
 
 /// The file of a token, as it is now.

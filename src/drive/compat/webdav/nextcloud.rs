@@ -3,9 +3,9 @@
 
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{any, get};
 use axum::{Json, Router};
 use http::StatusCode;
+use onggi_web::routes::{any, get};
 use serde_json::{Value, json};
 
 use crate::compat::webdav::properties::UNLIMITED;
