@@ -40,7 +40,6 @@ use crate::language::{self, pick};
 
 /// An error response of the server. Programs check its `code`.
 #[derive(Debug, thiserror::Error)]
-#[error("{} ({})", language::current().refusal(.code, .message), .code)]
 pub struct Refused {
     pub status: StatusCode,
     pub code: String,
@@ -59,6 +58,13 @@ impl Refused {
         let message = text("message")
             .unwrap_or_else(|| say!("the server responded with {status}", "서버가 {status} 상태로 응답했습니다"));
         Self { status, code, message, fields }
+    }
+}
+
+impl std::fmt::Display for Refused {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let rule_or_code = self.fields["rule"].as_str().unwrap_or(&self.code);
+        write!(formatter, "{} ({})", language::current().refusal(rule_or_code, &self.message), self.code)
     }
 }
 

@@ -3,6 +3,7 @@
 import json
 import pty
 import subprocess
+from functools import partial
 
 import pytest
 
@@ -26,10 +27,25 @@ def onggi(*command, variables, stdout=subprocess.PIPE, text=""):
     return subprocess.run([BINARY, *command], env=variables, encoding="utf-8", timeout=60, check=False, **streams)
 
 
+def administer(server, variables, *command, **more):
+    keys = {"ONGGI_ROOT_ACCESS_KEY": server.endpoint.access_key, "ONGGI_ROOT_SECRET_KEY": server.endpoint.secret_key}
+    return onggi("admin", "--endpoint", server.web, "--data-dir", server.data_dir, *command, variables=keys | variables, **more)
+
+
+def log_in(server, home, name):
+    login = ["login", server.web, "--user", name, "--password-stdin", "--ca", server.endpoint.ca_file]
+    return onggi("drive", "--home", home, *login, variables=KOREAN, text=PASSWORD)
+
+
+def signed_in(server, home, name):
+    """Returns a function that runs `onggi drive` in Korean as a new user."""
+    sign_up(BINARY, server, name)
+    assert log_in(server, home, name).returncode == 0
+    return lambda *command: onggi("drive", "--home", home, *command, variables=KOREAN)
+
+
 def test_korean_is_for_people_and_english_for_programs(server):
-    def admin(variables, *command, **more):
-        keys = {"ONGGI_ROOT_ACCESS_KEY": server.endpoint.access_key, "ONGGI_ROOT_SECRET_KEY": server.endpoint.secret_key}
-        return onggi("admin", "--endpoint", server.web, "--data-dir", server.data_dir, *command, variables=keys | variables, **more)
+    admin = partial(administer, server)
 
     def at_terminal(variables, *command):
         screen, terminal = pty.openpty()
@@ -56,13 +72,13 @@ def test_korean_is_for_people_and_english_for_programs(server):
 
 
 def test_the_root_and_folders_with_a_slash_are_targets(server, tmp_path):
-    def drive(*command, text=""):
-        done = onggi("drive", "--home", tmp_path / "home", *command, variables=KOREAN, text=text)
+    ben = signed_in(server, tmp_path / "home", "ben")
+
+    def drive(*command):
+        done = ben(*command)
         assert done.returncode == 0, done.stderr
         return done.stdout
 
-    sign_up(BINARY, server, "ben")
-    drive("login", server.web, "--user", "ben", "--password-stdin", "--ca", server.endpoint.ca_file, text=PASSWORD)
     (tmp_path / "a.txt").write_text("a")
     assert drive("put", tmp_path / "a.txt", "/") == "파일 1개, 1 B\n"
     drive("put", tmp_path / "a.txt", "--to", "/one/")
@@ -76,3 +92,12 @@ def test_the_root_and_folders_with_a_slash_are_targets(server, tmp_path):
         ("mv", "/new/", "/New/", "/New"),
     ]:
         assert json.loads(drive("--json", command, source, target))["path"] == path
+
+
+def test_a_bad_name_is_explained_in_korean(server, tmp_path):
+    drive = signed_in(server, tmp_path / "home", "cho")
+    assert drive("mkdir", "/a.").stderr == "onggi: 이름은 공백이나 마침표로 끝날 수 없습니다. (name_invalid)\n"
+    assert drive("mkdir", "a").stderr == "onggi: 경로는 “/”로 시작해야 합니다. (name_invalid)\n"
+    (tmp_path / "local").mkdir()
+    (tmp_path / "local" / "a.").touch()
+    assert "동기화 안 됨: a.: 이름은 공백이나 마침표로 끝날 수 없습니다.\n" in drive("sync", tmp_path / "local", "--once").stderr

@@ -98,7 +98,7 @@ impl Scan<'_> {
                 None => {
                     self.refuse(&path, pick("its name is not valid UTF-8", "이름이 올바른 UTF-8이 아닙니다").to_owned())
                 }
-                Some(Err(rule)) => self.refuse(&path, language::current().refusal("name_invalid", &rule.to_string())),
+                Some(Err(rule)) => self.refuse(&path, language::current().refusal(rule.code(), &rule.to_string())),
                 Some(Ok(_)) => by_key.entry(key(&path)).or_default().push((path, entry)),
             }
         }
