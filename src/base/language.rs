@@ -134,6 +134,9 @@ mod tests {
             ("not_found", "there is no such team", "그런 팀이 없습니다."),
             ("Conflict", "a team cannot have more than 500 members", "팀 구성원은 500명까지입니다."),
             ("too_many_entries", "more than 20 entries at once", "한 번에 20개까지만 처리할 수 있습니다."),
+            ("invalid_grant", "the code or the passkey is wrong", "코드나 패스키가 틀렸거나 이미 사용되었습니다."),
+            ("Denied", "ana is not an admin", "ana 님은 관리자가 아닙니다."),
+            ("NotFound", "there is no such node", "찾을 수 없습니다. (there is no such node)"),
             ("denied", "something new", "허용되지 않는 작업입니다. (something new)"),
             ("new", "{count} {rest}", "요청에 실패했습니다. ({count} {rest})"),
         ];

@@ -140,11 +140,11 @@ async fn hand_over(client: &AdminClient, name: &str, to: String, json: bool) -> 
     loop {
         let now: Handover = client.post(&path, &request).await?;
         if let Some(problem) = now.problem {
-            let problem = language::current().diagnosis(&problem);
+            let problem = language::current().refusal("", &problem);
             bail!(say!(
                 "{problem}; user {name} is disabled, but nothing was deleted. Run the same command again to continue, or \
                  `onggi admin user enable` to cancel",
-                "{problem}. {name} 사용자는 사용 중지되었지만 아무것도 삭제되지 않았습니다. 계속하려면 같은 명령을 \
+                "{problem} {name} 사용자는 사용 중지되었지만 아무것도 삭제되지 않았습니다. 계속하려면 같은 명령을 \
                  다시 실행하고, 취소하려면 `onggi admin user enable`을 실행하세요"
             ));
         }

@@ -101,3 +101,11 @@ def test_a_bad_name_is_explained_in_korean(server, tmp_path):
     (tmp_path / "local").mkdir()
     (tmp_path / "local" / "a.").touch()
     assert "동기화 안 됨: a.: 이름은 공백이나 마침표로 끝날 수 없습니다.\n" in drive("sync", tmp_path / "local", "--once").stderr
+
+
+def test_a_refused_sign_in_and_a_wrong_key_are_explained_in_korean(server, tmp_path):
+    sign_up(BINARY, server, "dan")
+    administer(server, {}, "user", "second-factor", "require", "dan")
+    assert log_in(server, tmp_path, "dan").stderr.startswith("onggi: 2단계 인증이 필요합니다.")
+    wrong = KOREAN | {"ONGGI_ROOT_SECRET_KEY": "not-the-secret-of-this-key"}
+    assert administer(server, wrong, "team", "list").stderr.startswith("onggi: 서명이 맞지 않습니다.")

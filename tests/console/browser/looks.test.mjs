@@ -114,6 +114,7 @@ test('the server refuses in Korean, too', async () => {
   const sources = (folder) => readdirSync(join(import.meta.dirname, '../../..', folder), { recursive: true }).filter((name) => name.endsWith('.rs')).map((name) => `${folder}/${name}`)
   const files = ['cluster/metadata/src/refusal.rs', 'cluster/metadata/src/names.rs', 'src/mail/lib.rs', 'src/drive/operations/search.rs', ...sources('src/services')]
   files.push('src/drive/operations/search/contents.rs', 'src/drive/operations/members.rs', 'src/base/admission.rs', 'src/web/auth.rs')
+  files.push('src/admin/auth.rs', 'src/drive/operations/links.rs', 'src/drive/operations/rewind.rs')
   files.push(...['authorize', 'login_flow', 'single_sign_on'].map((name) => `src/accounts/${name}.rs`))
   const admin = sources('src/admin/operations').map((path) => read(path).replaceAll('AdminError::not_found("', '"there is no '))
   const diagnosing = ['src/mail/smtp.rs', 'src/base/outside.rs', 'src/base/text.rs', ...sources('src/ldap'), ...sources('src/services')]
