@@ -92,7 +92,7 @@ async fn follow(client: &DriveClient, mut transfer: Value, json: bool) -> Result
             "{name} was offered to {to}, who can run `onggi drive accept {id}`",
             "{to} 님에게 {name} 폴더를 넘기겠다고 제안했습니다. 상대는 `onggi drive accept {id}` 명령으로 수락합니다"
         ),
-        "done" => say!("{name} now belongs to {to}", "{name} 폴더는 이제 {to} 님의 것입니다"),
+        "done" => say!("{name} now belongs to {to}", "{name} 폴더의 소유자는 이제 {to}입니다"),
         "declined" => pick("the offer was declined", "제안이 거절되었습니다").to_owned(),
         "cancelled" if is_cancelled => pick("the transfer was cancelled", "넘기기가 취소되었습니다").to_owned(),
         _ => bail!(say!("{name} stays where it was: {}", "{name} 폴더를 넘기지 못했습니다: {}", why_not(&transfer))),

@@ -109,3 +109,19 @@ def test_a_refused_sign_in_and_a_wrong_key_are_explained_in_korean(server, tmp_p
     assert log_in(server, tmp_path, "dan").stderr.startswith("onggi: 2단계 인증이 필요합니다.")
     wrong = KOREAN | {"ONGGI_ROOT_SECRET_KEY": "not-the-secret-of-this-key"}
     assert administer(server, wrong, "team", "list").stderr.startswith("onggi: 서명이 맞지 않습니다.")
+
+
+def test_refusals_about_a_space_name_the_space(server, tmp_path):
+    drive = signed_in(server, tmp_path / "home", "eve")
+    administer(server, {}, "space", "create", "kiln")
+    administer(server, {}, "space", "add", "kiln", "eve", "--role", "editor")
+    (tmp_path / "a.txt").write_text("a")
+    assert drive("--in", "kiln", "put", tmp_path / "a.txt").returncode == 0
+    for command, english, code in [
+        (["create", "kiln"], "there is already a user or space", "AlreadyExists"),
+        (["remove", "kiln", "root"], "there is no such member of the space", "NotFound"),
+        (["delete", "kiln"], "the space has files", "Conflict"),
+    ]:
+        assert english in administer(server, {}, "space", *command).stderr
+        korean = administer(server, KOREAN, "space", *command).stderr
+        assert "팀 공간" in korean and korean.endswith(f"({code})\n")

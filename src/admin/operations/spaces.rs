@@ -9,11 +9,12 @@ use onggi_cluster::id::EntryId;
 use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::limits::USER_NAME_CHARACTERS;
 use onggi_cluster::metadata::names::check_user_name;
+use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::MemberRole;
 use onggi_cluster::metadata::tree::command::At;
-use onggi_services::Principal;
 use onggi_services::drive::actor::Actor;
 use onggi_services::drive::shares::{FolderMember, ShareError};
+use onggi_services::{Error, Principal};
 use serde::Deserialize;
 
 use crate::AdminApi;
@@ -64,7 +65,11 @@ pub async fn delete(
     Query(Deletion { with_files }): Query<Deletion>,
 ) -> Result<StatusCode> {
     let space = find(&api, &name).await?;
-    api.services.identity.delete_user(space.id, with_files).await?;
+    let deleted = api.services.identity.delete_user(space.id, with_files).await;
+    if matches!(deleted, Err(Error::Refused(Refusal::UserOwnsBuckets))) {
+        return Err(AdminError::conflict("the space has files: add `--with-files` to delete them with it"));
+    }
+    deleted?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -133,6 +138,7 @@ fn shown_member(FolderMember { user, is_team, member, .. }: FolderMember) -> Spa
 
 fn of_share(error: ShareError) -> AdminError {
     match error {
+        ShareError::Service(Error::Refused(Refusal::NotAMember)) => AdminError::not_found("such member of the space"),
         ShareError::Service(error) => error.into(),
         ShareError::Account(error) => error.into(),
         error => AdminError::invalid(error.to_string()),

@@ -92,7 +92,7 @@ export const manage = {
   transfer_progress: '파일 {all}개 중 {done}개',
   transfer_stopping: '“{name}” 폴더 넘기기를 중단하는 중입니다.',
   transfer_received: '{from} 님의 “{name}” 폴더가 내 파일에 들어왔습니다.',
-  transfer_given: '“{name}” 폴더는 이제 {to} 님의 것입니다.',
+  transfer_given: '“{name}” 폴더의 소유자는 이제 {to}입니다.',
   transfer_declined: '{to} 님이 “{name}” 폴더를 거절했습니다.',
   transfer_failed: '“{name}” 폴더를 {to} 님에게 넘기지 못했습니다.',
   transfer_why_quota_exceeded: '새 소유자의 저장 공간이 부족합니다.',
