@@ -11,8 +11,8 @@ const ADMIN_NOUNS: [&str; 5] = ["team", "space", "ldap", "mail", "user"];
 
 const HELP: &str = include_str!("korean_help.txt");
 
-/// What clap writes itself, replaced in this order.
-const CLAP_PHRASES: [(&str, &str); 28] = [
+/// What clap and the parsers of values write, replaced in this order.
+const CLAP_PHRASES: [(&str, &str); 39] = [
     ("Usage:", "사용법:"),
     ("Commands:", "명령:"),
     ("Arguments:", "인수:"),
@@ -35,6 +35,17 @@ const CLAP_PHRASES: [(&str, &str); 28] = [
     ("' for '", "', 인수 '"),
     ("a value is required for", "값이 필요합니다:"),
     (" but none was supplied", ""),
+    ("unexpected value", "값을 받지 않는 인수에 값을 주었습니다:"),
+    ("; no more were expected", ""),
+    ("expected a whole number with a unit", "정수와 단위를 입력하세요"),
+    ("expected a whole number", "정수를 입력하세요"),
+    ("invalid digit found in string", "정수를 입력하세요"),
+    ("cannot parse integer from empty string", "정수를 입력하세요"),
+    (" is not in ", " 값은 이 범위를 벗어납니다: "),
+    (", like `", ". 예: `"),
+    (", or `none`", ". 없애려면 `none`"),
+    ("tip: to pass", "tip:"),
+    (" as a value, use", " 자체를 값으로 쓰려면:"),
     ("tip:", "참고:"),
     ("a similar subcommand exists", "비슷한 명령"),
     ("some similar subcommands exist", "비슷한 명령"),
@@ -136,6 +147,10 @@ mod tests {
             ("onggi admin team --help", "팀과 구성원을 관리합니다\n\n사용법: onggi admin team"),
             ("onggi drive put --help", "로컬 파일과 폴더"),
             ("onggi drive mkdir", "오류: 필수 인수가 빠졌습니다:"),
+            ("onggi admin team list --all", "참고: '--all' 자체를 값으로 쓰려면: '-- --all'"),
+            ("onggi admin user quota a lots", "정수와 단위를 입력하세요 (B,"),
+            ("onggi admin user quota a lots", "TB). 예: `64MiB`. 없애려면 `none`"),
+            ("onggi drive search a --limit x", "'--limit <LIMIT>': 정수를 입력하세요"),
             ("onggi drive fly", "오류: 알 수 없는 명령입니다: 'fly'"),
         ] {
             let text = rendered(&with_help(Cli::command()).try_get_matches_from(typed.split(' ')).unwrap_err());

@@ -4,7 +4,7 @@ use anyhow::Result;
 use clap::Args;
 use onggi_admin::message::{RateLimit, RateLimitKind, RateLimits, SetRateLimit, Users};
 use onggi_client::https::AdminClient;
-use onggi_client::language::pick;
+use onggi_client::language::{self, pick};
 use onggi_client::output;
 use onggi_services::accounts::user_name;
 
@@ -69,7 +69,7 @@ fn print_limits(limits: Vec<RateLimit>, json: bool) -> Result<()> {
             RateLimitKind::Bucket => "bucket",
         };
         let requests = limit.requests_per_second.map_or_else(|| output::quota(None), |count| count.to_string());
-        vec![kind.to_owned(), limit.name.clone(), requests, output::quota(limit.bytes_per_second)]
+        vec![language::kind(kind), limit.name.clone(), requests, output::quota(limit.bytes_per_second)]
     };
     let rows: Vec<_> = limits.iter().map(row).collect();
     let headings = pick(["KIND", "NAME", "REQUESTS/S", "BYTES/S"], ["종류", "이름", "요청/초", "바이트/초"]);

@@ -91,7 +91,7 @@ pub async fn run(client: &AdminClient, endpoint: &str, command: MailCommand, jso
             if json {
                 return output::print_json(&now);
             }
-            println!("{}", now.address.as_deref().unwrap_or("none"));
+            println!("{}", now.address.as_deref().unwrap_or(pick("none", "없음")));
             Ok(())
         }
     }

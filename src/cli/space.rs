@@ -7,7 +7,7 @@ use onggi_admin::message::space::{CreateSpace, Space, SpaceMember, SpaceMembers,
 use onggi_base::config::setting::{ByteSize, Setting};
 use onggi_base::percent::segment;
 use onggi_client::https::AdminClient;
-use onggi_client::language::pick;
+use onggi_client::language::{self, pick};
 use onggi_client::output;
 
 use crate::cli::user::{Quota, parse_quota};
@@ -135,7 +135,7 @@ fn print_spaces(spaces: &[Space]) -> Result<()> {
 fn print_members(members: &[SpaceMember]) -> Result<()> {
     let row = |member: &SpaceMember| {
         let kind = if member.team { "team" } else { "user" };
-        vec![member.name.clone(), kind.to_owned(), format!("{:?}", member.role).to_lowercase()]
+        vec![member.name.clone(), language::kind(kind), format!("{:?}", member.role).to_lowercase()]
     };
     let rows: Vec<_> = members.iter().map(row).collect();
     let headings = pick(["MEMBER", "TYPE", "ROLE"], ["구성원", "종류", "권한"]);

@@ -27,6 +27,19 @@ pub fn pick<T>(english: T, korean: T) -> T {
     if is_korean() { korean } else { english }
 }
 
+/// Translates what a table calls the kind of a row. Roles stay English, because people type them.
+pub fn kind(english: &str) -> String {
+    let korean = match english {
+        "user" => "사용자",
+        "team" => "팀",
+        "space" => "팀 공간",
+        "folder" => "폴더",
+        "file" => "파일",
+        other => other,
+    };
+    pick(english, korean).to_owned()
+}
+
 pub fn current() -> Language {
     CHOSEN.get().copied().unwrap_or(Language::English)
 }

@@ -198,7 +198,7 @@ pub fn files(count: u64) -> String {
 }
 
 pub fn quota(quota_bytes: Option<u64>) -> String {
-    quota_bytes.map_or("none".into(), |bytes| ByteSize(bytes).text())
+    quota_bytes.map_or(pick("none", "없음").into(), |bytes| ByteSize(bytes).text())
 }
 
 pub fn yes_no(truth: bool) -> String {

@@ -56,7 +56,7 @@ pub async fn run(client: &DriveClient, arguments: MailArguments, json: bool) -> 
     if now["available"] == false {
         println!("{}", pick("this server sends no mail", "이 서버는 메일을 보내지 않습니다"));
     }
-    println!("{}", say!("address   {}", "주소      {}", now["address"].as_str().unwrap_or("none")));
+    println!("{}", say!("address   {}", "주소      {}", now["address"].as_str().unwrap_or(pick("none", "없음"))));
     if let Some(pending) = now["pending_address"].as_str() {
         println!(
             "{}",

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::client::DriveClient;
 use super::entries::text;
 use crate::rewind;
-use onggi_client::language::pick;
+use onggi_client::language::{self, pick};
 use onggi_client::{output, password};
 
 #[derive(Debug, Args)]
@@ -254,7 +254,7 @@ pub async fn shared(client: &DriveClient, json: bool) -> Result<()> {
     }
     let row = |folder: &SharedFolder| {
         let name = folder.label();
-        vec![name, folder.kind.to_owned(), folder.role.clone(), folder.since.clone(), folder.root.clone()]
+        vec![name, language::kind(folder.kind), folder.role.clone(), folder.since.clone(), folder.root.clone()]
     };
     let rows: Vec<_> = folders.iter().map(row).collect();
     let headings = pick(["NAME", "TYPE", "ROLE", "SINCE", "ROOT"], ["이름", "종류", "권한", "공유한 날짜", "루트"]);

@@ -63,7 +63,9 @@ def test_korean_is_for_people_and_english_for_programs(server):
     korean, english = admin(KOREAN, *refused).stderr, admin({}, *refused).stderr
     assert not korean.isascii() and korean.endswith(" (NotFound)\n") and "no such user" in english
     assert admin(KOREAN, *refused, "--json").stderr == admin({}, *refused, "--json").stderr
-    assert admin(KOREAN, "user", "limit", "ana", "--requests", "100").stdout.startswith("종류")
+    assert admin(KOREAN, "user", "limit", "ana", "--requests", "100").stdout.split() == [
+        "종류", "이름", "요청/초", "바이트/초", "사용자", "ana", "100", "없음",
+    ]  # fmt: skip
     assert admin(KOREAN, "limits").stdout.startswith("KIND"), "the other commands of operators stay English"
 
     assert admin(LOCALE, "team", "list").stdout.startswith("NAME")
