@@ -573,7 +573,7 @@ export const en = {
   keys_search: '/: search, U: upload, ?: this list',
 
   error_offline: 'The server does not respond. Try again in a moment.',
-  error_busy: 'The server is busy. Try again in a moment.',
+  error_busy: 'The server cannot do this right now. Try again in a moment.',
   error_full: 'The disks of the server are full. Its administrator can add space.',
   error_elsewhere: 'You cannot move or copy items between your own files and shared folders. Download them, and upload them there.',
   error_unknown: 'The request failed ({code}).',
