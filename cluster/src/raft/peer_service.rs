@@ -12,6 +12,7 @@ use onggi_storage_engine::disk::WriteFor;
 use onggi_storage_engine::env::spawn;
 use onggi_storage_engine::format::Record;
 use openraft::EntryPayload;
+use openraft::async_runtime::WatchReceiver;
 use openraft::errors::RaftError;
 use openraft::raft::AppendEntriesResponse;
 use openraft::storage::Snapshot;
@@ -80,11 +81,13 @@ impl Service {
         if group.gate.is_installing() {
             return Err(Error::new(ErrorKind::Unavailable, "this replica is installing a snapshot"));
         }
+        // A new leader serves no read until its blank entry is committed, and sends that after entries which are here.
+        let last_here = group.metrics.borrow_watched().last_log_index;
+        let mut new = request.entries.iter().filter(|entry| Some(entry.log_id.index) > last_here);
         // If the disk is full, the leader continues with the other members, and sends this again.
-        match request.entries.iter().all(|entry| matches!(entry.payload, EntryPayload::Blank)) {
+        match new.all(|entry| matches!(entry.payload, EntryPayload::Blank)) {
             // Reads need this answer, and it stores no vote.
             true if request.entries.is_empty() && group.has_vote(&request.vote) => group.disk.poison().check()?,
-            // A new leader serves no read until its blank entry is committed.
             true => group.disk.admit(WriteFor::Voting)?,
             false => group.disk.admit(WriteFor::Changing)?,
         }
