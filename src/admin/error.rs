@@ -39,6 +39,10 @@ impl AdminError {
         Self::new(StatusCode::CONFLICT, "Conflict", message)
     }
 
+    pub fn already_exists(message: &str) -> Self {
+        Self::new(StatusCode::CONFLICT, "AlreadyExists", message)
+    }
+
     pub fn unavailable(message: &str) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "Unavailable", message)
     }

@@ -19,7 +19,7 @@ refusals! {
     1 => AlreadyInitialized ("the cluster already has its root user"),
     2 => NoSuchUser ("there is no such user"),
     3 => RootUser ("the root user cannot be disabled or deleted"),
-    4 => UserExists ("there is already a user or space with this name"),
+    4 => UserExists ("there is already a user with this name"),
     5 => UserOwnsBuckets (
         "the user owns buckets or has files: add `--with-files` to `onggi admin user delete`, or disable the user"
     ),

@@ -139,6 +139,9 @@ fn shown_member(FolderMember { user, is_team, member, .. }: FolderMember) -> Spa
 fn of_share(error: ShareError) -> AdminError {
     match error {
         ShareError::Service(Error::Refused(Refusal::NotAMember)) => AdminError::not_found("such member of the space"),
+        ShareError::Service(Error::Refused(Refusal::UserExists)) => {
+            AdminError::already_exists("there is already a user or space with this name")
+        }
         ShareError::Service(error) => error.into(),
         ShareError::Account(error) => error.into(),
         error => AdminError::invalid(error.to_string()),
