@@ -30,6 +30,58 @@ const CLUSTER_LAYERS: [&str; 14] = [
     "jobs",
 ];
 
+/// The files of the server that start tasks or threads without `Jobs`, with the number of places in each. These end with
+/// their request, call or connection, or a job watches over them. Anything else is a job (docs/internals/jobs.md).
+const UNSUPERVISED_TASKS: &[(&str, usize)] = &[
+    ("cluster/regions/src/drive/sync_job.rs", 3),
+    ("cluster/regions/src/mirror/sender.rs", 1),
+    ("cluster/regions/src/sender/tasks.rs", 1),
+    ("cluster/src/client.rs", 1),
+    ("cluster/src/client/bucket_steps.rs", 1),
+    ("cluster/src/client/remote_view.rs", 1),
+    ("cluster/src/data/disks/latency.rs", 3),
+    ("cluster/src/data/read.rs", 1),
+    ("cluster/src/data/write.rs", 1),
+    ("cluster/src/data/write/intakes.rs", 1),
+    ("cluster/src/data/write/replicated_blob.rs", 4),
+    ("cluster/src/notification.rs", 1),
+    ("cluster/src/peer/incoming.rs", 1),
+    ("cluster/src/peer/lane.rs", 1),
+    ("cluster/src/peer/memory.rs", 2),
+    ("cluster/src/peer/mesh.rs", 1),
+    ("cluster/src/peer/neighbours.rs", 1),
+    ("cluster/src/peer/server.rs", 1),
+    ("cluster/src/placement/mover/residents.rs", 1),
+    ("cluster/src/raft/group_set.rs", 1),
+    ("cluster/src/raft/heartbeats.rs", 3),
+    ("cluster/src/raft/peer_service.rs", 1),
+    ("cluster/src/raft/slow_disk.rs", 1),
+    ("cluster/src/raft/snapshot_receive.rs", 1),
+    ("src/base/admission/ticket.rs", 1),
+    ("src/drive/compat/webdav/chunks.rs", 1),
+    ("src/gateway/listener.rs", 1),
+    ("src/gateway/unread_body.rs", 1),
+    ("src/ldap/connection.rs", 1),
+    ("src/minio/takeover.rs", 1),
+    ("src/minio/takeover/offer.rs", 1),
+    ("src/node/closing.rs", 1),
+    ("src/node/host.rs", 3),
+    ("src/node/late_disks.rs", 1),
+    ("src/services/accounts/access.rs", 1),
+    ("src/services/accounts/handover.rs", 1),
+    ("src/services/drive/across.rs", 1),
+    ("src/services/drive/concatenation.rs", 1),
+    ("src/services/drive/content_hash.rs", 2),
+    ("src/services/drive/entries.rs", 1),
+    ("src/services/drive/session.rs", 1),
+    ("src/services/drive/shares/team_mail.rs", 1),
+    ("src/services/drive/transfer/job.rs", 1),
+    ("src/services/mail/links.rs", 1),
+    ("storage-engine/src/log_store/queue.rs", 1),
+    ("storage-engine/src/log_store/simulated_queue.rs", 1),
+    ("storage-engine/src/md5.rs", 1),
+];
+
 #[test]
 fn the_tree_is_tidy() {
     let tree = tree();
@@ -49,6 +101,7 @@ fn problems_of(source: &Source) -> Vec<String> {
         problems.extend(layers(source));
         problems.extend(outside_world(source));
         problems.extend(repeatable(source));
+        problems.extend(unsupervised_tasks(source));
         problems.extend(undescribed_routes(source));
     }
     if source.path.ends_with(".md") {
@@ -183,6 +236,36 @@ fn repeatable(source: &Source) -> Vec<String> {
     problems
 }
 
+/// Nobody would notice the end of a background task that is not a job.
+fn unsupervised_tasks(source: &Source) -> Option<String> {
+    let server = ["src/", "cluster/", "storage-engine/"];
+    let exempt = [
+        "cluster/examples/",
+        "cluster/src/simulation",
+        "src/client/",
+        "src/drive-client/",
+        "storage-engine/src/env/",
+        "storage-engine/src/jobs.rs",
+    ];
+    let is_in = |folders: &[&str]| folders.iter().any(|folder| source.path.starts_with(folder));
+    if !is_in(&server) || is_in(&exempt) || is_test_code(&source.path) {
+        return None;
+    }
+    let lines: Vec<&str> = code_lines(source).map(|(_, line)| line).collect();
+    let code = lines.join(" ");
+    let is_task = |(at, call): &(usize, &str)| {
+        let is_longer_name = code[..*at].ends_with(|c: char| c.is_alphanumeric() || c == '_');
+        // A job gets its name first, and a child process gets no argument.
+        !is_longer_name && !code[at + call.len()..].trim_start().starts_with(['"', ')'])
+    };
+    let found = code.match_indices("spawn(").filter(is_task).count();
+    let listed = UNSUPERVISED_TASKS.iter().find(|(path, _)| *path == source.path).map_or(0, |(_, places)| *places);
+    (found > listed).then(|| {
+        let advice = "start it with `Jobs`, or list it in UNSUPERVISED_TASKS if it ends with a request";
+        format!("{}: starts a task that is not supervised: {advice}", source.path)
+    })
+}
+
 /// Operations of the files API are defined in tables, which also make docs/files/openapi.json. Only the protocols of
 /// others (Dropbox, Google, tus) and the pages of the description have separate routes.
 fn undescribed_routes(source: &Source) -> Vec<String> {
@@ -310,6 +393,8 @@ fn every_rule_finds_what_it_is_for() {
         ("src/node.rs", "//! A.\nuse rocksdb::DB;", "belongs to storage-engine/src/rocks"),
         ("storage-engine/src/chunk_store/a.rs", "//! A.\nuse std::time::{Duration, Instant};", "bypasses"),
         ("src/drive/a.rs", "//! A.\nlet x = router.route(path, get(page));", "not described"),
+        ("src/services/a.rs", "//! A.\ntokio::spawn(sender.run(stop));", "not supervised"),
+        ("cluster/regions/src/a.rs", "//! A.\nspawn(\n    async move { loop {} }\n);", "not supervised"),
         ("src/utils.rs", "//! A.", "does not say"),
         ("src/gateway/mod.rs", "//! A.", "does not say"),
         ("src/a.rs", "//! A.\nuse std::io::*;", "hides"),
@@ -327,6 +412,7 @@ fn every_rule_finds_what_it_is_for() {
 fn what_is_fine_passes() {
     let fine = [
         ("cluster/src/data/a.rs", "//! A.\n// like crate::raft\nuse crate::peer::Peers;\nlet x = crate::raft_id;"),
+        ("src/node/a.rs", "//! A.\njobs.spawn(\n    \"name\", state, run);\ncommand.spawn()?;"),
         ("cluster/src/raft/a.rs", "//! A.\nuse openraft::Vote;"),
         (
             "cluster/src/data/a.rs",

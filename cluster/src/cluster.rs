@@ -12,12 +12,12 @@ use std::time::Duration;
 use futures::future::join_all;
 use onggi_storage_engine::StorageEngine;
 use onggi_storage_engine::format::Level;
+use onggi_storage_engine::jobs::Jobs;
 
 use crate::client::MetadataClient;
 use crate::client::disk_roles::Tier;
 use crate::client::placement::{Placement, PlacementView};
 use crate::clock::ClusterClock;
-use crate::cluster::start::background::Tasks;
 use crate::data::{Code, DataClient, DataNode, Device, ReplicationStatus, SweepStatus, ask_fill_report};
 use crate::error::Result;
 use crate::hosts::ThisHost;
@@ -84,7 +84,7 @@ struct ClusterParts {
     host: ThisHost,
     code: Code,
     tolerance: Tolerance,
-    tasks: Tasks,
+    jobs: Jobs,
 }
 
 impl Cluster {
@@ -330,7 +330,7 @@ impl Cluster {
     /// Stops everything in the reverse order of the start. A second call does nothing. Requests in progress should have
     /// ended before.
     pub async fn stop(&self) {
-        self.inner.tasks.stop().await;
+        self.inner.jobs.stop().await;
         self.inner.groups.stop().await;
         if let Err(error) = self.inner.engine.close().await {
             tracing::error!(%error, "the storage engine did not close cleanly");

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
+use onggi_storage_engine::jobs::count_panic;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -141,7 +142,10 @@ impl NotificationSender {
             }
             works.retain(|_, work| !work.is_finished());
             for place in self.look(&users).await {
-                let begin = || AbortOnDropHandle::new(tokio::spawn(self.clone().tell_all(place.clone())));
+                let begin = || {
+                    let work = count_panic("notification sender", self.clone().tell_all(place.clone()));
+                    AbortOnDropHandle::new(tokio::spawn(work))
+                };
                 works.entry(place.clone()).or_insert_with(begin);
             }
             tokio::time::sleep(INTERVAL).await;

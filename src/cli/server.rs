@@ -14,8 +14,9 @@ use onggi_base::observability::logging::{self, LogFilter};
 use onggi_gateway::extension::Extension;
 use onggi_node::{MASTER_KEY_VARIABLE, Node};
 use onggi_services::Secret;
-use onggi_storage_engine::env::spawn;
+use onggi_storage_engine::jobs::Jobs;
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::Mutex;
 
 /// All flags except `--config`, `--set`, `--join-token`, `--replace-drive` and `--welcome` set the setting of the
 /// same name; see `onggi config-reference`.
@@ -110,10 +111,12 @@ async fn serve(inputs: Inputs, options: Options) -> anyhow::Result<()> {
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     // Installed before the node starts, so that SIGTERM also stops a slow start, and SIGHUP does not end the process.
     let hangup = signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?;
-    spawn(read_again(hangup, inputs, config.clone(), log));
+    let reloader = Arc::new(Mutex::new(Reloader { hangup, inputs, running: config.clone(), log }));
+    let jobs = Jobs::default();
+    jobs.spawn_resumable("configuration reload", reloader, |reloader| async move { reloader.lock().await.run().await });
     let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
-    let mut node = tokio::select! {
+    let node = tokio::select! {
         node = Node::start(config, join_token, &replaced, extension) => node?,
         _ = terminate.recv() => return Ok(()),
         _ = interrupt.recv() => return Ok(()),
@@ -186,20 +189,32 @@ fn same_command() -> std::io::Result<Command> {
 
 /// Reloads the configuration on each SIGHUP. Log settings take effect at once; changed settings that need a restart
 /// are logged. Certificates are reloaded by `gateway::tls`.
-async fn read_again(mut hangup: Signal, inputs: Inputs, running: Config, log: LogFilter) {
-    while hangup.recv().await.is_some() {
-        let read = Config::load(&inputs).map_err(|error| error.to_string());
-        let changed = read.and_then(|config| log.change(&config.observability).map(|()| running.differences(&config)));
-        match changed {
-            Ok(mut changed) => {
-                changed.retain(|key| !["observability.log", "observability.access_log"].contains(&key.as_str()));
-                tracing::info!("SIGHUP: reloaded the certificates and the log settings");
-                if !changed.is_empty() {
-                    tracing::warn!(settings = changed.join(", "), "these settings have changed and need a restart");
-                }
+struct Reloader {
+    hangup: Signal,
+    inputs: Inputs,
+    running: Config,
+    log: LogFilter,
+}
+
+impl Reloader {
+    async fn run(&mut self) {
+        while self.hangup.recv().await.is_some() {
+            if let Err(error) = self.reload() {
+                tracing::error!(error, "SIGHUP: cannot load the configuration; keeping the previous one");
             }
-            Err(error) => tracing::error!(error, "SIGHUP: cannot load the configuration; keeping the previous one"),
         }
+    }
+
+    fn reload(&self) -> Result<(), String> {
+        let config = Config::load(&self.inputs).map_err(|error| error.to_string())?;
+        self.log.change(&config.observability)?;
+        let mut changed = self.running.differences(&config);
+        changed.retain(|key| !["observability.log", "observability.access_log"].contains(&key.as_str()));
+        tracing::info!("SIGHUP: reloaded the certificates and the log settings");
+        if !changed.is_empty() {
+            tracing::warn!(settings = changed.join(", "), "these settings have changed and need a restart");
+        }
+        Ok(())
     }
 }
 

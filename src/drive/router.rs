@@ -15,9 +15,9 @@ use onggi_services::drive::shares::ShareService;
 use onggi_services::drive::thumbnails::Thumbnails;
 use onggi_services::presign::Presigner;
 use onggi_services::{KeyPair, Services};
+use onggi_storage_engine::jobs::Jobs;
 use onggi_web::routes;
 use onggi_web::routes::routed;
-use tokio_util::task::AbortOnDropHandle;
 use utoipa_axum::router::UtoipaMethodRouter;
 
 use crate::compat::wopi::editor::Editor;
@@ -40,7 +40,7 @@ pub struct DriveApi {
     office_tokens: SealKey,
     presigner: Arc<Presigner>,
     options: DriveOptions,
-    _thumbnail_cleaner: Option<Arc<AbortOnDropHandle<()>>>,
+    _thumbnail_cleaner: Option<Arc<Jobs>>,
 }
 
 /// What an operator has set.

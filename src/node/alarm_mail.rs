@@ -20,8 +20,6 @@ pub async fn watch(host: Host, stop: CancellationToken) {
     if host.parts().config.mail.server.is_some() {
         stop.run_until_cancelled(keep_looking(&host)).await;
     }
-    // A task that ends by itself stops the process.
-    stop.cancelled().await;
 }
 
 async fn keep_looking(host: &Host) {

@@ -10,7 +10,7 @@ use onggi_base::observability::recent::{Finished, unix_ms};
 use onggi_base::text::counted;
 use onggi_cluster::clock::ClockStatus;
 
-use crate::clock;
+use crate::{clock, job_failures};
 
 /// How long a failed request keeps its alarm firing.
 const FAILURE_MS: u64 = 5 * 60_000;
@@ -79,6 +79,9 @@ pub fn firing(status: &Status, signs: &Signs) -> Vec<Alarm> {
         "OnggiAuditLost",
         &format!("the audit log has lost {} since the start", counted(dropped, "entry", "entries")),
     );
+    if let Some(failed) = job_failures::alarm_text() {
+        fire(true, Ticket, "OnggiJobFailed", &failed);
+    }
     alarms.sort_by_key(|alarm| alarm.severity);
     alarms
 }

@@ -9,15 +9,15 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use onggi_base::private_file;
 use onggi_cluster::id::NodeId;
-use onggi_cluster::peer::{AddressBook, LocalNodes, Neighbours, PeerLimits, Peers};
+use onggi_cluster::peer::{AddressBook, LocalNodes, Mesh, Neighbours, PeerLimits, Peers};
 use onggi_cluster::recovery::lost_logs;
 use onggi_storage_engine::env::{Environment, spawn_blocking};
 use onggi_storage_engine::error::{ErrorKind, names_damaged_database};
+use onggi_storage_engine::jobs::Jobs;
 use onggi_storage_engine::log_store::LostLog;
 use onggi_storage_engine::{EngineOptions, StorageEngine, disk, rocks};
 use tokio::time::{Instant, sleep};
 
-use super::Part;
 use crate::identity::{PeerFiles, identity_of};
 use crate::peers;
 
@@ -58,8 +58,8 @@ pub async fn replace(options: EngineOptions, nodes: &LocalNodes) -> Result<()> {
     let (identity, entries) = (identity_of(&data_dir)?, PeerFiles::new(&data_dir).nodes()?);
     let others: Vec<NodeId> = entries.keys().copied().filter(|other| *other != identity.node).collect();
     let mesh = peers::mesh(&identity, AddressBook::new(entries), PeerLimits::default())?;
-    let mut connections = Part::new();
-    connections.spawn("peer connections", |stop| mesh.clone().run(stop));
+    let connections = Jobs::default();
+    connections.spawn("peer connections", mesh.clone(), Mesh::run);
     let peers: Peers = Arc::new(Neighbours::new(mesh, nodes.clone()));
     let lost = ask(&data_dir, &peers, identity.node, &others).await;
     drop((peers, lock));

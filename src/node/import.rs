@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use onggi_base::admission::{Admission, Shares};
 use onggi_base::memory::MemoryPlan;
 use onggi_gateway::access_log::Observers;
@@ -13,12 +13,13 @@ use onggi_gateway::extension::Private;
 use onggi_gateway::front::{Api, Front};
 use onggi_gateway::listener::Listener;
 use onggi_gateway::web::Pages;
+use onggi_storage_engine::jobs::Jobs;
 use tokio::time::{Instant, sleep};
 
 use crate::any_node::{S3Port, WebPort};
 use crate::host::{Host, HostParts};
 use crate::system::Phase;
-use crate::{Part, first_start, setup};
+use crate::{first_start, setup};
 
 /// After this time, the import begins without a disk that cannot be added.
 const DISKS_WAIT_MAX: Duration = Duration::from_secs(120);
@@ -33,14 +34,18 @@ pub async fn run(host: Host, shares: Arc<Shares>) -> Result<()> {
         sleep(DISKS_POLL).await;
     }
 
-    let mut listeners = Part::new();
+    let listeners = Jobs::default();
     let s3 = S3Port { roster: roster.clone(), system: system.clone(), metrics: metrics.clone(), is_private: true };
-    let s3 = listen(s3, host.parts(), &shares, &mut listeners).await?;
+    let s3 = listen(s3, host.parts(), &shares, &listeners).await?;
     let pages = Pages { system: system.clone(), metrics: metrics.clone() };
     let admin = WebPort { roster: roster.clone(), system: system.clone(), pages, is_private: true };
-    let admin = listen(admin, host.parts(), &shares, &mut listeners).await?;
+    let admin = listen(admin, host.parts(), &shares, &listeners).await?;
     let safety = || roster.serving().map(|node| node.cluster.safety()).unwrap_or_default();
-    extension.import(Private { s3, admin, region: &config.s3.region, system: &**system, safety: &safety }).await?;
+    let private = Private { s3, admin, region: &config.s3.region, system: &**system, safety: &safety };
+    tokio::select! {
+        imported = extension.import(private) => imported?,
+        failure = listeners.vital_failure() => bail!(failure),
+    }
     listeners.stop().await;
 
     let node = roster.serving().context("no disk is in use")?;
@@ -50,7 +55,7 @@ pub async fn run(host: Host, shares: Arc<Shares>) -> Result<()> {
     Ok(())
 }
 
-async fn listen<A: Api>(port: A, parts: &HostParts, shares: &Arc<Shares>, tasks: &mut Part) -> Result<SocketAddr> {
+async fn listen<A: Api>(port: A, parts: &HostParts, shares: &Arc<Shares>, jobs: &Jobs) -> Result<SocketAddr> {
     let (gateway, plan) = (&parts.config.gateway, MemoryPlan::of_process(&parts.config));
     let listener = Listener::bind("import", SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), gateway).await;
     let listener = listener.context("listen on loopback")?.admitting(plan.s3_connections).with_memory(&plan);
@@ -58,6 +63,6 @@ async fn listen<A: Api>(port: A, parts: &HostParts, shares: &Arc<Shares>, tasks:
         (listener.address()?, Admission::new(gateway, listener.connections_max(), shares.clone()));
     let observers = Arc::new(Observers { metrics: parts.metrics.clone(), recent: parts.system.recent() });
     let front = Front::new(port, gateway, admission, observers, parts.this_host.clone());
-    tasks.spawn("import listener", |stop| listener.run(front, stop));
+    jobs.spawn_vital("import listener", |stop| listener.run(front, stop));
     Ok(address)
 }

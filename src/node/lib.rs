@@ -23,6 +23,7 @@ mod host;
 mod host_reports;
 mod identity;
 mod import;
+mod job_failures;
 mod join;
 mod late_disks;
 mod local_node;
@@ -54,7 +55,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
-use futures::FutureExt;
 use futures::future::{LocalBoxFuture, join_all};
 use onggi_base::admission::{Admission, Shares};
 use onggi_base::config::Config;
@@ -72,7 +72,7 @@ use onggi_gateway::listener::Listener;
 use onggi_gateway::tls::{CertificateSource, Certificates, Handshake, LocalAuthority};
 use onggi_gateway::web::Pages;
 use onggi_services::Secret;
-use tokio::task::JoinSet;
+use onggi_storage_engine::jobs::Jobs;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -83,6 +83,7 @@ use crate::directories::Directories;
 use crate::engine_metrics::{EngineMetrics, ProcessMetrics, ReplicationMetrics};
 use crate::first_start::RootKey;
 use crate::host::{Host, HostParts};
+use crate::job_failures::JobMetrics;
 use crate::late_disks::LateDisk;
 use crate::local_node::StartingNode;
 use crate::mounts::Mounts;
@@ -97,10 +98,10 @@ use crate::welcome::Welcome;
 pub struct Node {
     host: Host,
     system: Arc<HostSystem>,
-    peers: Part,
-    s3: Part,
+    peers: Jobs,
+    s3: Jobs,
     s3_socket: OwnedFd,
-    web: Part,
+    web: Jobs,
     shares: Arc<Shares>,
     welcome: Welcome,
     stop_grace: Duration,
@@ -113,15 +114,15 @@ const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 
 /// Listeners that answer from the beginning of a start.
 struct EarlyListeners {
-    web: Part,
-    peers: Part,
+    web: Jobs,
+    peers: Jobs,
 }
 
 /// Components that a start creates after the `EarlyListeners` ones.
 struct Started {
     host: Host,
     system: Arc<HostSystem>,
-    s3: Part,
+    s3: Jobs,
     shares: Arc<Shares>,
     welcome: Welcome,
     stop_grace: Duration,
@@ -130,37 +131,26 @@ struct Started {
 impl Started {
     fn with(self, early: EarlyListeners, s3_socket: OwnedFd) -> Node {
         let Self { host, system, s3, shares, welcome, stop_grace } = self;
-        let EarlyListeners { mut web, peers } = early;
-        let roster = host.roster().clone();
-        web.spawn("clock", |stop| clock::watch(roster, stop));
-        web.spawn("mail of alarms", |stop| alarm_mail::watch(host.clone(), stop));
-        let (watch, add, remove) = (host.clone(), host.clone(), host.clone());
-        web.spawn("disks", |stop| async move {
-            tokio::join!(watch.watch(stop.clone()), add.add_disks(stop.clone()), remove.remove_declared_lost(stop));
+        let EarlyListeners { web, peers } = early;
+        web.spawn("clock warnings", host.roster().clone(), clock::watch);
+        web.spawn_finite("alarm mail", host.clone(), alarm_mail::watch);
+        web.spawn("disk watch", host.clone(), Host::watch);
+        // A second run would add the first disks again.
+        let adding = host.clone();
+        web.spawn_vital("disk addition", |stop| async move {
+            adding.add_disks(stop.clone()).await;
+            stop.cancelled().await;
         });
-        let witnessed = host.clone();
-        web.spawn("witness", |stop| witnessed.keep_witness(stop));
-        let extended = system.clone();
-        web.spawn("extension", |stop| async move {
-            if let Some(watch) = extended.extension().and_then(|extension| extension.watch(&*extended)) {
+        web.spawn_finite("disk removal", host.clone(), Host::remove_declared_lost);
+        web.spawn("witness", host.clone(), Host::keep_witness);
+        web.spawn_finite("extension", system.clone(), |system, stop| async move {
+            if let Some(watch) = system.extension().and_then(|extension| extension.watch(&*system)) {
                 stop.run_until_cancelled(watch).await;
             }
-            stop.cancelled().await;
         });
-        let finishing = host.clone();
-        web.spawn("takeover", |stop| async move {
-            finishing.finish_takeover(stop.clone()).await;
-            // A task that ends by itself stops the process.
-            stop.cancelled().await;
-        });
+        web.spawn_finite("takeover", host.clone(), Host::finish_takeover);
         Node { host, system, peers, s3, s3_socket, web, shares, welcome, stop_grace }
     }
-}
-
-/// Tasks that stop together.
-struct Part {
-    stop: CancellationToken,
-    tasks: JoinSet<&'static str>,
 }
 
 impl Node {
@@ -244,6 +234,7 @@ impl Node {
             Box::new(EngineMetrics::new(roster.clone())),
             Box::new(ReplicationMetrics::new(roster.clone())),
             Box::new(ProcessMetrics { system: system.clone(), certificates: certificates.clone() }),
+            Box::new(JobMetrics),
             Box::new(ShareMetrics { shares: shares.clone(), memory_limit_bytes: plan.limit_bytes }),
         ]));
         let handshake = Handshake::new(certificates.server_config()?);
@@ -251,8 +242,8 @@ impl Node {
         let known_regions = roster.clone();
         let find_regions = Arc::new(move || known_regions.serving().map(|node| node.web.regions().clone()));
         let web = web.with_tls(handshake.with_regions(find_regions)).also_plain(config.web.plain_http);
-        let mut early = EarlyListeners { web: Part::new(), peers: peer_port.listen(nodes.clone()) };
-        early.web.spawn("certificates", |stop| async move {
+        let early = EarlyListeners { web: Jobs::default(), peers: peer_port.listen(nodes.clone()) };
+        early.web.spawn("certificates", certificates, |certificates, stop| async move {
             if let Err(error) = certificates.watch(stop).await {
                 tracing::error!(%error, "cannot wait for SIGHUP");
             }
@@ -262,8 +253,9 @@ impl Node {
         let observers = Arc::new(Observers { metrics: metrics.clone(), recent: system.recent() });
         let admission = Admission::new(&config.gateway, web.connections_max(), shares.clone());
         let front = Front::new(web_port, &config.gateway, admission, observers, this_host.clone());
-        early.web.spawn("web listener", |stop| web.run(front, stop));
-        early.web.spawn("rate limits", |stop| follow_rate_limits(shares.clone(), roster.clone(), stop));
+        early.web.spawn_vital("web listener", |stop| web.run(front, stop));
+        let limited = (shares.clone(), roster.clone());
+        early.web.spawn("rate limits", limited, |(shares, roster), stop| follow_rate_limits(shares, roster, stop));
 
         let (memory, drive, key) = (SharedMemory::new(&config, &plan), options::drive(&config, &plan), OnceLock::new());
         let healing = Arc::default();
@@ -306,10 +298,11 @@ impl Node {
         let observers = Arc::new(Observers { metrics, recent: system.recent() });
         let admission = Admission::new(&config.gateway, s3.connections_max(), shares.clone());
         let front = Front::new(s3_port, &config.gateway, admission, observers, this_host);
-        let (mut s3_part, mut idle_s3) = (Part::new(), Some((s3, front)));
-        let mut listen = |part: &mut Part| {
+        let s3_jobs = Jobs::default();
+        let mut idle_s3 = Some((s3, front));
+        let mut listen = |jobs: &Jobs| {
             if let Some((s3, front)) = idle_s3.take() {
-                part.spawn("s3 listener", |stop| s3.run(front, stop));
+                jobs.spawn_vital("s3 listener", |stop| s3.run(front, stop));
             }
         };
         let (members, new) = (directories.members.len(), directories.new.len());
@@ -319,7 +312,7 @@ impl Node {
             let mut join_token = join_token;
             if let Some(search) = system.extension().and_then(|extension| extension.find_cluster(first)) {
                 gets_second_disk = true;
-                listen(&mut s3_part);
+                listen(&s3_jobs);
                 if let Some(invitation) = search.await? {
                     config.cluster.join = vec![invitation.member];
                     join_token = Some(invitation.token);
@@ -338,16 +331,16 @@ impl Node {
         let (host, arriving) = Host::open(parts, directories, &mut late).await?;
         system.enter(Phase::TakingPlace);
         // Already now, because the other disks may need a damaged one for their majority.
-        s3_part.spawn("healer", |stop| healer::run(host.clone(), stop));
-        s3_part.spawn("late disks", |stop| late_disks::run(host.clone(), late, stop));
-        listen(&mut s3_part);
+        s3_jobs.spawn("healer", host.clone(), healer::run);
+        s3_jobs.spawn_vital("late disks", |stop| late_disks::run(host.clone(), late, stop));
+        listen(&s3_jobs);
         match Self::take_requests(&config, &host, arriving, &system).await {
             Ok(root_key) => {
                 let welcome = welcome(&config, &host.home()?, bound, root_key);
-                Ok(Started { host, system, s3: s3_part, shares, welcome, stop_grace: config.gateway.stop_grace })
+                Ok(Started { host, system, s3: s3_jobs, shares, welcome, stop_grace: config.gateway.stop_grace })
             }
             Err(error) => {
-                s3_part.stop().await;
+                s3_jobs.stop().await;
                 host.stop().await;
                 Err(error)
             }
@@ -412,17 +405,14 @@ impl Node {
         }
     }
 
-    /// Waits until a component ends unexpectedly, and returns the error.
-    pub async fn failed(&mut self) -> anyhow::Error {
-        let ended = tokio::select! {
-            Some(ended) = self.s3.tasks.join_next() => ended,
-            Some(ended) = self.web.tasks.join_next() => ended,
-            Some(ended) = self.peers.tasks.join_next() => ended,
+    /// Waits until a job has failed that cannot be started again, and returns the error.
+    pub async fn failed(&self) -> anyhow::Error {
+        let message = tokio::select! {
+            message = self.s3.vital_failure() => message,
+            message = self.web.vital_failure() => message,
+            message = self.peers.vital_failure() => message,
         };
-        match ended {
-            Ok(name) => anyhow!("the {name} stopped unexpectedly"),
-            Err(error) => anyhow!(error).context("a task of the node failed"),
-        }
+        anyhow!(message)
     }
 
     /// Returns a token that is cancelled when the process should start again, because a disk is going on alone.
@@ -459,30 +449,6 @@ impl Node {
         self.host.stop().await;
         self.peers.stop().await;
         tracing::info!("stopped");
-    }
-}
-
-impl Part {
-    fn new() -> Self {
-        Self { stop: CancellationToken::new(), tasks: JoinSet::new() }
-    }
-
-    fn spawn<F: Future<Output = ()> + Send + 'static>(
-        &mut self,
-        name: &'static str,
-        run: impl FnOnce(CancellationToken) -> F,
-    ) {
-        let running = run(self.stop.clone());
-        self.tasks.spawn(running.map(move |()| name).boxed());
-    }
-
-    async fn stop(mut self) {
-        self.stop.cancel();
-        while let Some(ended) = self.tasks.join_next().await {
-            if let Err(error) = ended {
-                tracing::error!(%error, "a task of the node did not end cleanly");
-            }
-        }
     }
 }
 

@@ -36,10 +36,10 @@ use onggi_services::drive::contents::ContentSearch;
 use onggi_storage_engine::StorageEngine;
 use onggi_storage_engine::env::Environment;
 use onggi_storage_engine::error::names_shortage;
+use onggi_storage_engine::jobs::Jobs;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use super::Part;
 use crate::host::HostParts;
 use crate::identity::{EstablishedIdentity, PeerFiles};
 use crate::master_key::Follower;
@@ -66,7 +66,7 @@ pub struct LocalNode {
     pub notification_sender: NotificationSender,
     search: Option<ContentSearch>,
     /// In the order in which they stop: registration first, peers last.
-    parts: Mutex<Vec<Part>>,
+    jobs: Mutex<Vec<Jobs>>,
     /// Whether the node knows the placement of all groups, and has opened those that belong here.
     has_place: AtomicBool,
     /// Why the node was marked failed while others of the process continue.
@@ -149,24 +149,29 @@ impl StartingNode {
             return Err(error);
         }
         // The list is empty if the node was stopped in the meantime.
-        if let Some(own) = node.parts.lock().first_mut() {
-            own.spawn("master key", |stop| follower.run(stop));
-            own.spawn("registration", |stop| registration.run(stop));
-            own.spawn("region sender", |stop| node.region_sender.clone().run(stop));
-            own.spawn("notification sender", |stop| node.notification_sender.clone().run(stop));
-            own.spawn("mail sender", |stop| node.services.mail.clone().run(node.cluster.metadata(), stop));
-            own.spawn("events of reads", |stop| node.services.read_events.clone().run(webhooks, stop));
-            own.spawn("access logs", |stop| node.services.access_logs.clone().run(logs.0, logs.1, stop));
-            own.spawn("checks of persons", |stop| node.services.single_sign_on.clone().run(stop));
-            if let Some(ldap) = node.services.ldap.clone() {
-                own.spawn("checks of the directory", |stop| ldap.run(stop));
+        if let Some(jobs) = node.jobs.lock().first() {
+            let services = &node.services;
+            jobs.spawn("master key", follower, Follower::run);
+            jobs.spawn("registration", registration, Registration::run);
+            jobs.spawn("region sender", node.region_sender.clone(), RegionSender::run);
+            jobs.spawn("notification sender", node.notification_sender.clone(), NotificationSender::run);
+            let mail = (services.mail.clone(), node.cluster.metadata());
+            jobs.spawn_finite("mail sender", mail, |(mail, metadata), stop| mail.run(metadata, stop));
+            let events = (services.read_events.clone(), webhooks);
+            jobs.spawn("read events", events, |(events, webhooks), stop| events.run(webhooks, stop));
+            let logs = (services.access_logs.clone(), logs);
+            jobs.spawn("access logs", logs, |(logs, (region, delay)), stop| logs.run(region, delay, stop));
+            jobs.spawn_finite("oidc check", services.single_sign_on.clone(), |oidc, stop| oidc.run(stop));
+            if let Some(ldap) = services.ldap.clone() {
+                jobs.spawn("ldap check", ldap, |ldap, stop| ldap.run(stop));
             }
             if let Some(search) = node.search.clone() {
-                own.spawn("search indexes", |stop| search.run(node.services.clone(), node.data_dir.clone(), stop));
+                let search = (search, services.clone(), node.data_dir.clone());
+                jobs.spawn("search indexer", search, |(search, services, disk), stop| search.run(services, disk, stop));
             }
-            own.spawn("mirror", |stop| mirror.run(stop));
-            own.spawn("transfers of folders", |stop| node.services.transfers.clone().run(stop));
-            own.spawn("drives in other regions", |stop| drive_sync.run(stop));
+            jobs.spawn("account mirror", mirror, MirrorSender::run);
+            jobs.spawn("folder transfers", services.transfers.clone(), |transfers, stop| transfers.run(stop));
+            jobs.spawn("drive replication", drive_sync, DriveSyncJob::run);
         }
         node.has_place.store(true, Ordering::Release);
         Ok(())
@@ -204,7 +209,7 @@ impl LocalNode {
         let reports = host_reports::handler(Arc::downgrade(&parts.system));
         let addresses =
             peers::address_book(&established, &described.addresses.peer, &parts.config.cluster.new_addresses);
-        let OpenPeers { network, mesh, part: peers } =
+        let OpenPeers { network, mesh, jobs: peers } =
             peers::open(&data_dir, &identity, addresses, &parts.nodes, reports, &plan)?;
         let calls = network.peers.clone();
         if !established.has_cluster_key {
@@ -282,7 +287,7 @@ impl LocalNode {
             region_sender,
             notification_sender,
             search: parts.drive.contents.clone(),
-            parts: Mutex::new(vec![Part::new(), peers]),
+            jobs: Mutex::new(vec![Jobs::default(), peers]),
             has_place: AtomicBool::new(false),
             failure: OnceLock::new(),
             is_catching_up: AtomicBool::new(is_catching_up),
@@ -385,8 +390,8 @@ impl LocalNode {
         nodes.close(self.number());
         self.cluster.this_host().note_failed(self.number());
         if self.failure.set(why).is_ok() {
-            for part in self.parts.lock().iter() {
-                part.stop.cancel();
+            for jobs in self.jobs.lock().iter() {
+                jobs.stop_token().cancel();
             }
         }
     }
@@ -394,14 +399,13 @@ impl LocalNode {
     /// A second call does nothing.
     pub async fn stop(&self, nodes: &LocalNodes) {
         self.stopped.cancel();
-        let parts = std::mem::take(&mut *self.parts.lock());
-        let mut parts = parts.into_iter();
-        if let Some(registration) = parts.next() {
-            registration.stop().await;
+        let mut jobs = std::mem::take(&mut *self.jobs.lock()).into_iter();
+        if let Some(of_services) = jobs.next() {
+            of_services.stop().await;
         }
         self.cluster.stop().await;
-        for part in parts {
-            part.stop().await;
+        for of_peers in jobs {
+            of_peers.stop().await;
         }
         nodes.close(self.number());
     }

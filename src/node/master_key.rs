@@ -152,6 +152,7 @@ pub fn scrub(data_dir: &Path, engine: &StorageEngine, keys: &MasterKeys) -> Resu
 }
 
 /// Keeps the keys of the process and of one disk as the cluster has them on record.
+#[derive(Clone)]
 pub struct Follower {
     pub node: Arc<LocalNode>,
     pub keys: MasterKeys,

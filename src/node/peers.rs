@@ -16,11 +16,11 @@ use onggi_cluster::membership::NodeIdentity;
 use onggi_cluster::peer::{
     AddressBook, Handler, Handlers, LocalNodes, Mesh, MeshOptions, Method, Neighbours, PeerEntry, PeerLimits,
 };
+use onggi_storage_engine::jobs::Jobs;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::Part;
 use crate::identity::{EstablishedIdentity, PeerFiles};
 
 pub struct PeerPort {
@@ -32,8 +32,8 @@ pub struct OpenPeers {
     pub network: ClusterNetwork,
     /// The connections themselves, which present the node's certificate.
     pub mesh: Mesh,
-    /// Tasks that serve the connections. They stop last.
-    pub part: Part,
+    /// Jobs that serve the connections. They stop last.
+    pub jobs: Jobs,
 }
 
 impl PeerPort {
@@ -49,11 +49,11 @@ impl PeerPort {
     }
 
     /// Accepts connections for all nodes of this process, each as soon as it answers.
-    pub fn listen(self, nodes: LocalNodes) -> Part {
-        let mut part = Part::new();
+    pub fn listen(self, nodes: LocalNodes) -> Jobs {
+        let jobs = Jobs::default();
         let handshake = PeerLimits::default().handshake;
-        part.spawn("peer listener", |stop| nodes.listen(self.listener, handshake, stop));
-        part
+        jobs.spawn_vital("peer listener", |stop| nodes.listen(self.listener, handshake, stop));
+        jobs
     }
 }
 
@@ -101,22 +101,21 @@ pub fn open(
     let usual = PeerLimits::default();
     let limits = PeerLimits { bulk_bytes_max: memory.for_peers(usual.bulk_bytes_max), ..usual };
     let mesh = mesh(identity, addresses.clone(), limits)?;
-    let mut part = Part::new();
+    let jobs = Jobs::default();
     let (mut changes, files) = (addresses.subscribe(), PeerFiles::new(data_dir));
     // `cluster.new_addresses` has changed the book already.
     if files.nodes().is_ok_and(|saved| !saved.is_empty() && saved != *changes.borrow()) {
         changes.mark_changed();
     }
-    part.spawn("address book", |stop| keep_addresses(files, changes, stop));
-    let calls = mesh.clone();
-    part.spawn("peer connections", |stop| calls.run(stop));
-    let (answers, here, stop) = (mesh.clone(), nodes.clone(), part.stop.clone());
+    jobs.spawn("address book", changes, move |changes, stop| keep_addresses(files.clone(), changes, stop));
+    jobs.spawn("peer connections", mesh.clone(), Mesh::run);
+    let (answers, here, stop) = (mesh.clone(), nodes.clone(), jobs.stop_token().clone());
     let serve = Box::new(move |handlers: Handlers| {
         here.open(&answers, handlers.with(Method::HOST_REPORT, reports), stop);
         Ok(())
     });
     let peers = Arc::new(Neighbours::new(mesh.clone(), nodes.clone()));
-    Ok(OpenPeers { network: ClusterNetwork { peers, addresses, serve }, mesh, part })
+    Ok(OpenPeers { network: ClusterNetwork { peers, addresses, serve }, mesh, jobs })
 }
 
 /// Saves the addresses of the other nodes. After a crash, a node must know which nodes to admit, and the records on its

@@ -25,6 +25,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// Interval between checks, because somebody may have changed the record.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60 * 60);
 
+#[derive(Clone)]
 pub struct Registration {
     membership: Membership,
     identity: NodeIdentity,
@@ -86,6 +87,7 @@ fn log(error: &Error) {
 // Renews the certificate of this node long before it expires. Other nodes are not involved, because every member can
 // open the authority.
 
+#[derive(Clone)]
 pub struct Renewal {
     files: PeerFiles,
     membership: Membership,

@@ -4,14 +4,11 @@
 
 use std::path::{Path, PathBuf};
 
-use parking_lot::Mutex;
-use tokio::task::JoinSet;
-use tokio_util::sync::CancellationToken;
-
 use crate::chunk_store::{ChunkStore, ChunkStoreOptions};
 use crate::disk::{self, ClusterId, Disk, Reserve};
 use crate::env::{Environment, FileSystem, spawn_blocking};
 use crate::error::{Context, Error, ErrorKind, Result};
+use crate::jobs::Jobs;
 use crate::log_store::{self, LogStore, LogStoreOptions, LostLog};
 use crate::metadata_store::MetadataStore;
 use crate::rocks::{self, Compactor, Rocks, RocksOptions, RocksStatus};
@@ -59,10 +56,9 @@ pub struct StorageEngine {
     metadata_store: MetadataStore,
     chunk_store: ChunkStore,
     disk: Disk,
-    stop: CancellationToken,
-    tasks: Mutex<JoinSet<()>>,
+    jobs: Jobs,
     /// Run until everything is closed.
-    watches: Mutex<JoinSet<()>>,
+    watches: Jobs,
 }
 
 impl StorageEngine {
@@ -125,13 +121,25 @@ impl StorageEngine {
         let opened = spawn_blocking(open).await;
         let engine =
             opened.map_err(|join| Error::new(ErrorKind::Internal, "open storage engine").with_source(join))??;
-        engine.watches.lock().spawn(engine.disk.health().clone().watch(engine.environment.clock.clone()));
-        engine.watches.lock().spawn(engine.log_store.watch());
-        engine.spawn(engine.chunk_store.background().run(engine.stop.clone()));
-        if let Some(compactor) = Compactor::new(engine.rocks.clone(), engine.disk.health().clone()) {
-            engine.spawn(compactor.run(engine.stop.clone()));
-        }
+        engine.spawn_jobs();
         Ok(engine)
+    }
+
+    fn spawn_jobs(&self) {
+        let health = self.disk.health().clone();
+        let clock = self.environment.clock.clone();
+        self.watches.spawn_resumable("disk health", health.clone(), move |health| health.watch(clock.clone()));
+        self.log_store.spawn_watch(&self.watches);
+        self.jobs.spawn("chunk store", self.chunk_store.background(), |background, stop| background.run(stop));
+        // It ends when the disk has failed.
+        self.jobs.spawn_finite("compaction", self.rocks.clone(), move |rocks, stop| {
+            let compactor = Compactor::new(rocks, health.clone());
+            async move {
+                if let Some(compactor) = compactor {
+                    compactor.run(stop).await;
+                }
+            }
+        });
     }
 
     fn open_stores(options: EngineOptions, environment: Environment, disk: Disk, rocks: Rocks) -> Result<Self> {
@@ -156,9 +164,8 @@ impl StorageEngine {
             log_store,
             chunk_store,
             disk,
-            stop: CancellationToken::new(),
-            tasks: Mutex::default(),
-            watches: Mutex::default(),
+            jobs: Jobs::default(),
+            watches: Jobs::default(),
         })
     }
 
@@ -199,23 +206,16 @@ impl StorageEngine {
     /// Tries every step, and returns the first error. Nothing may be written after this.
     pub async fn close(&self) -> Result<()> {
         let closed = self.disk.poison().unless_it_hangs(self.close_stores()).await;
-        let mut watches = std::mem::take(&mut *self.watches.lock());
-        watches.shutdown().await;
+        self.watches.stop().await;
         closed.context("close storage engine")
     }
 
     async fn close_stores(&self) -> Result<()> {
-        self.stop.cancel();
-        let mut tasks = std::mem::take(&mut *self.tasks.lock());
-        while tasks.join_next().await.is_some() {}
+        self.jobs.stop().await;
         let log = self.log_store.close().await;
         let chunks = self.chunk_store.close().await;
         let metadata = self.metadata_store.flush().await;
         log.and(chunks).and(metadata)
-    }
-
-    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.tasks.lock().spawn(task);
     }
 }
 

@@ -2,6 +2,7 @@
 //! simulate them.
 //! Owns: all direct use of clocks, random numbers, file operations and blocking threads in the engine.
 
+pub mod allocator;
 mod blocking;
 mod buffer;
 mod cached;
@@ -17,7 +18,7 @@ mod task;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-pub use buffer::{BUFFER_BYTES, Buffer};
+pub use buffer::{BUFFER_BYTES, Buffer, release_buffers};
 pub(crate) use direct::READ_BYTES_MIN as DIRECT_READ_BYTES_MIN;
 pub use fs::ProcessLock;
 pub use fs::RealDisk;

@@ -2,7 +2,7 @@
 //!
 //! Suggested reading order: the environment (`env`), the names of data (`id`), the encoding (`format`), errors
 //! (`error`), the disk (`disk`), RocksDB (`rocks`), the stores on the disk, and all of them together (`engine`). `md5` hashes
-//! the bodies on their way.
+//! the bodies on their way, and `jobs` supervises the background work of this crate and of all above it.
 
 pub mod chunk_store;
 pub mod disk;
@@ -11,6 +11,7 @@ pub mod env;
 pub mod error;
 pub mod format;
 pub mod id;
+pub mod jobs;
 pub mod log_store;
 pub mod md5;
 pub mod metadata_store;

@@ -34,6 +34,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use crate::disk::Poison;
 use crate::env::Environment;
 use crate::error::{Context, Result};
+use crate::jobs::Jobs;
 use crate::log_store::group_log::GroupLog;
 #[cfg(not(any(test, feature = "simulation")))]
 use crate::log_store::queue::Queue;
@@ -187,17 +188,20 @@ impl LogStore {
     }
 
     /// Fails all changes that wait for the writer once the disk hangs, and with it the writer. Never returns.
-    pub fn watch(&self) -> impl Future<Output = ()> + use<> {
-        let (poison, queue) = (self.shared.poison.clone(), Arc::downgrade(&self.queue));
-        async move {
-            let hangs = poison.unless_it_hangs(std::future::pending::<Result<()>>()).await;
-            while let (Err(error), Some(queue)) = (&hangs, queue.upgrade()) {
-                queue.fail_all(error);
-                drop(queue);
-                // A change that was checked before may still have been on its way to the queue.
-                tokio::time::sleep(FAIL_AGAIN).await;
-            }
-        }
+    pub(crate) fn spawn_watch(&self, jobs: &Jobs) {
+        let state = (self.shared.poison.clone(), Arc::downgrade(&self.queue));
+        jobs.spawn_finite("log watchdog", state, |(poison, queue), stop| async move {
+            let watch = async {
+                let hangs = poison.unless_it_hangs(std::future::pending::<Result<()>>()).await;
+                while let (Err(error), Some(queue)) = (&hangs, queue.upgrade()) {
+                    queue.fail_all(error);
+                    drop(queue);
+                    // A change that was checked before may still have been on its way to the queue.
+                    tokio::time::sleep(FAIL_AGAIN).await;
+                }
+            };
+            stop.run_until_cancelled(watch).await;
+        });
     }
 
     /// Writes what is queued, and stops the writer. Later calls fail.

@@ -187,3 +187,17 @@ tests:
         exp_alerts:
           - exp_labels: { severity: ticket, instance: n1 }
             exp_annotations: { summary: "n1 takes no requests: its /readyz says why" }
+
+  - name: a background job panics once
+    interval: 1m
+    input_series:
+      - { series: 'onggi_job_failures_total{instance="n1", name="ldap check"}', values: "0x9 1x80" }
+      - { series: 'onggi_job_failures_total{instance="n1", name="scrub"}', values: "0x90" }
+    alert_rule_test:
+      - { eval_time: 5m, alertname: OnggiJobFailed }
+      - eval_time: 15m
+        alertname: OnggiJobFailed
+        exp_alerts:
+          - exp_labels: { severity: ticket, instance: n1, name: ldap check }
+            exp_annotations: { summary: "the background job ldap check failed on n1: its log says why" }
+      - { eval_time: 80m, alertname: OnggiJobFailed }

@@ -161,6 +161,7 @@ pub struct PlacementView {
 }
 
 /// The writing end, for the task that follows the system group.
+#[derive(Clone)]
 pub struct PlacementPublisher {
     sender: watch::Sender<Arc<Placement>>,
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use onggi_storage_engine::chunk_store::ChunkStore;
 use onggi_storage_engine::disk::Health;
 use onggi_storage_engine::env::Environment;
+use onggi_storage_engine::jobs::supervise;
 use onggi_storage_engine::metadata_store::MetadataStore;
 use tokio_util::sync::CancellationToken;
 
@@ -271,13 +272,13 @@ impl DataNode {
     /// Runs the background work until `stop`. Start it only when every group has applied its log.
     pub async fn run(self, stop: CancellationToken) {
         tokio::join!(
-            self.sweeper.run(stop.clone()),
-            self.repairer.run(stop.clone()),
-            self.passes.run(stop.clone()),
-            self.volume_sync.run(stop.clone()),
-            self.spaces.run(stop.clone()),
-            self.conditions.run(stop.clone()),
-            self.sizes.run(stop),
+            supervise("sweep", &stop, || self.sweeper.clone().run(stop.clone())),
+            supervise("repair", &stop, || self.repairer.clone().run(stop.clone())),
+            supervise("repair passes", &stop, || self.passes.clone().run(stop.clone())),
+            supervise("volume sync", &stop, || self.volume_sync.clone().run(stop.clone())),
+            supervise("disk space", &stop, || self.spaces.clone().run(stop.clone())),
+            supervise("disk conditions", &stop, || self.conditions.clone().run(stop.clone())),
+            supervise("volume sizes", &stop, || self.sizes.clone().run(stop.clone())),
         );
     }
 

@@ -111,6 +111,7 @@ impl Repairer {
 
     /// Runs until `stop`; a chunk in progress is finished first.
     pub async fn run(self, stop: CancellationToken) {
+        self.parts.queue.drop_taken();
         let mut damaged_due = Instant::now();
         while !stop.is_cancelled() {
             if Instant::now() >= damaged_due {

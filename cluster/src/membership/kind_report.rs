@@ -24,6 +24,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const MARGIN_PART: u64 = 20;
 const MARGIN_BYTES_MAX: u64 = 2 << 30;
 
+#[derive(Clone)]
 pub(crate) struct KindReport {
     pub parts: Parts,
     pub kind: DiskKind,

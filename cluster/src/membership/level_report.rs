@@ -22,6 +22,7 @@ use crate::raft::Group;
 /// its level.
 const PAUSE: Duration = Duration::from_millis(100);
 
+#[derive(Clone)]
 pub(crate) struct LevelReport {
     pub node: NodeId,
     pub system: Arc<Group>,

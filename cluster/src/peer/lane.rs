@@ -12,9 +12,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use onggi_storage_engine::env::spawn;
+use onggi_storage_engine::jobs::supervise_finite;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::peer::dial::{Dialed, DialedReader, DialedWriter};
@@ -75,7 +77,7 @@ impl Lane {
         let shared = Arc::new(Shared { pending, refusal, suspect, heard, health, class });
         let backoff = limits.backoff_min;
         let task = LaneTask { connect, calls, shared: shared.clone(), limits, backoff, log: LogThrottle::default() };
-        spawn(task.run());
+        spawn(task.run_supervised());
         Self { queue, shared, room: Arc::new(Semaphore::new(BYTES_QUEUED_MAX / ROOM_UNIT_BYTES)) }
     }
 
@@ -160,7 +162,13 @@ struct LaneTask<C> {
 }
 
 impl<C: Connect> LaneTask<C> {
-    async fn run(mut self) {
+    /// Runs until the lane is dropped. After a panic, the calls that were sent time out, and the next call connects again.
+    async fn run_supervised(self) {
+        let task = tokio::sync::Mutex::new(self);
+        supervise_finite("peer lane", &CancellationToken::new(), || async { task.lock().await.run().await }).await;
+    }
+
+    async fn run(&mut self) {
         while let Some(first) = self.calls.recv().await {
             match self.connect.connect().await {
                 Ok(dialed) => {

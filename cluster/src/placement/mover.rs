@@ -44,6 +44,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Interval for reading the system group on another node, while this node's copy takes no entries.
 const STALLED_INTERVAL: Duration = Duration::from_secs(2);
 
+#[derive(Clone)]
 pub struct PlacementUpdater {
     system: Arc<Group>,
     metadata: MetadataClient,

@@ -5,12 +5,13 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use onggi_storage_engine::disk::{Health, WriteFor};
 use onggi_storage_engine::env::spawn_blocking;
+use onggi_storage_engine::jobs;
 use onggi_storage_engine::log_store::LogStore;
 use onggi_storage_engine::metadata_store::MetadataStore;
 use openraft::async_runtime::WatchReceiver;
@@ -45,6 +46,9 @@ use crate::raft::work::WorkMeter;
 const STOP_TIME_MAX: Duration = Duration::from_secs(30);
 /// Pause between attempts to read from a group that has no leader yet.
 const READY_POLL: Duration = Duration::from_millis(5);
+
+/// The name under which panics of Raft cores are counted.
+pub(super) const RAFT_CORE_JOB: &str = "raft core";
 
 pub(super) type Metrics = openraft::type_config::alias::WatchReceiverOf<TypeConfig, openraft::RaftMetrics<TypeConfig>>;
 
@@ -92,6 +96,8 @@ pub struct Group {
     pub(super) floor: Floor,
     pub(super) promise: VoteRestriction,
     pub(super) refusals: Refusals,
+    /// Set once `has_panicked` has noticed a panic.
+    is_core_dead: AtomicBool,
     /// Has a free permit once nothing writes to the state.
     state_machine_use: Arc<Semaphore>,
 }
@@ -164,6 +170,7 @@ impl Group {
             floor,
             promise,
             refusals: Refusals::default(),
+            is_core_dead: AtomicBool::new(false),
             state_machine_use,
         };
         let membership_index = group.membership().await?.log_id().as_ref().map(|log_id| log_id.index);
@@ -258,11 +265,17 @@ impl Group {
     pub fn has_failed(&self) -> bool {
         let is_lost = self.lost_entry().or(self.overwritten_entry()).is_some();
         let metrics = self.metrics.borrow_watched();
-        is_lost || metrics.running_state.is_err() || self.promise.forbids(metrics.last_applied.as_ref())
+        let has_stopped = self.is_core_dead.load(Ordering::Relaxed) || metrics.running_state.is_err();
+        is_lost || has_stopped || self.promise.forbids(metrics.last_applied.as_ref())
     }
 
     pub fn status(&self) -> GroupStatus {
         let metrics = self.metrics.borrow_watched().clone();
+        let failure = if self.is_core_dead.load(Ordering::Relaxed) {
+            Some("its Raft core panicked; restart the node if this lasts".to_owned())
+        } else {
+            metrics.running_state.err().map(|fatal| fatal.to_string())
+        };
         GroupStatus {
             group: self.id,
             leader: metrics.current_leader.map(NodeId),
@@ -272,14 +285,18 @@ impl Group {
             last_log_index: metrics.last_log_index,
             applied_index: metrics.last_applied.map(|log_id| log_id.index),
             purged_index: metrics.purged.map(|log_id| log_id.index),
-            failure: metrics.running_state.err().map(|fatal| fatal.to_string()),
+            failure,
         }
     }
 
     /// Whether the Raft core has panicked. The replica then does nothing until the group is reopened. The metrics do
-    /// not show this, because the core writes them.
+    /// not show this, because the core writes them, so the status does from this call on.
     pub(super) async fn has_panicked(&self) -> bool {
-        matches!(self.raft.is_initialized().await, Err(Fatal::Panicked))
+        let has_panicked = matches!(self.raft.is_initialized().await, Err(Fatal::Panicked));
+        if has_panicked && !self.is_core_dead.swap(true, Ordering::Relaxed) {
+            jobs::record_failure(RAFT_CORE_JOB, &format!("it panicked in group {}", self.id.0));
+        }
+        has_panicked
     }
 
     /// Stops the replica, and waits up to `STOP_TIME_MAX` until nothing writes to the state. Entries that are queued in

@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, join_all, try_join_all};
 use onggi_storage_engine::disk::Health;
 use onggi_storage_engine::env::{Task, spawn};
+use onggi_storage_engine::jobs::{self, Jobs};
 use onggi_storage_engine::log_store::LogStore;
 use onggi_storage_engine::metadata_store::MetadataStore;
 use openraft::Config;
@@ -17,7 +18,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::group::{Group, GroupOptions, GroupStatus};
+use super::group::{Group, GroupOptions, GroupStatus, RAFT_CORE_JOB};
 use super::group_keys::GroupKeys;
 use super::heartbeats::HeartbeatTimer;
 use super::network::Network;
@@ -74,7 +75,7 @@ pub struct GroupSet {
     changing: Mutex<BTreeSet<GroupId>>,
     /// Groups that are opened or retired in the background. Each stays here until that has succeeded.
     late: Mutex<BTreeMap<GroupId, Task<()>>>,
-    stop: CancellationToken,
+    jobs: Jobs,
 }
 
 impl GroupSet {
@@ -83,11 +84,16 @@ impl GroupSet {
         let config = options.raft.to_config(&options.cluster_name)?;
         let network = Arc::new(Network::new(options.peers.clone(), options.raft.append_limit));
         let system = open(&options, &config, &network, GroupKeys::system(), opening).await?;
-        let (peers, heartbeat, stop) = (options.peers.clone(), options.raft.heartbeat, CancellationToken::new());
         let (owners, changing, late) = (RwLock::default(), Mutex::default(), Mutex::default());
-        let set = Arc::new(Self { options, config, network, system, owners, changing, late, stop: stop.clone() });
+        let set = Arc::new(Self { options, config, network, system, owners, changing, late, jobs: Jobs::default() });
+        let timer = HeartbeatTimer {
+            groups: Arc::downgrade(&set),
+            peers: set.options.peers.clone(),
+            heartbeat: set.options.raft.heartbeat,
+        };
         // Started at once, because other members of these groups may be waiting for a leader.
-        spawn(HeartbeatTimer { groups: Arc::downgrade(&set), peers, heartbeat }.run(stop));
+        set.jobs.spawn_finite("heartbeats", timer, HeartbeatTimer::run);
+        jobs::register(RAFT_CORE_JOB);
         Ok(set)
     }
 
@@ -148,14 +154,14 @@ impl GroupSet {
         let task = async move {
             if let Err(error) = change.await {
                 tracing::warn!(group = group.0, %error, "cannot open or retire a group; trying again");
-                set.stop.run_until_cancelled(tokio::time::sleep(LATE_RETRY)).await;
+                set.jobs.stop_token().run_until_cancelled(tokio::time::sleep(LATE_RETRY)).await;
                 return;
             }
             set.late.lock().remove(&group);
         };
         // Locked first, so that the task cannot remove its entry before it is there.
         let mut late = self.late.lock();
-        late.insert(group, spawn(task));
+        late.insert(group, spawn(jobs::count_panic("local groups", task)));
         Ok(())
     }
 
@@ -249,7 +255,7 @@ impl GroupSet {
 
     /// Reopens a group from disk. Its data is as complete after a panic of the Raft core as after a crash of the
     /// process. Other parts of the node hold references to the system group, so that one needs a restart of the
-    /// process.
+    /// process, and the node is not ready until then.
     async fn reopen(&self, panicked: &Group) {
         let id = panicked.id();
         if id == GroupId::SYSTEM {
@@ -276,11 +282,11 @@ impl GroupSet {
 
     /// If true, messages of other nodes are not passed to any group.
     pub(super) fn is_stopping(&self) -> bool {
-        self.stop.is_cancelled()
+        self.jobs.stop_token().is_cancelled()
     }
 
     pub async fn stop(&self) {
-        self.stop.cancel();
+        self.jobs.stop_token().cancel();
         join_all(self.all().iter().map(|group| group.stop())).await;
     }
 

@@ -265,6 +265,21 @@ async fn a_snapshot_for_which_there_is_no_space_does_not_fill_the_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_panic_of_the_raft_core_of_the_system_group_shows_in_the_status() {
+    let directory = TestEngine::new();
+    let raft = RaftOptions { purge_interval: Duration::from_millis(20), ..RaftOptions::default() };
+    let options = ClusterOptions { raft, ..ClusterOptions::default() };
+    let cluster = Cluster::start(options, directory.open().await).await.expect("starts");
+    initialize(&cluster).await;
+    let system = cluster.groups().system().clone();
+    assert!(system.raft.with_raft_state(|_| -> () { panic!("injected by the test") }).await.is_err());
+    let is_counted = || onggi_storage_engine::jobs::failures()[super::group::RAFT_CORE_JOB].count > 0;
+    until("the failure is shown and counted", async || system.status().failure.is_some() && is_counted()).await;
+    assert!(system.has_failed());
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_group_whose_raft_core_panics_is_opened_again_with_all_it_had() {
     let directory = TestEngine::new();
     let raft = RaftOptions { purge_interval: Duration::from_millis(20), ..RaftOptions::default() };

@@ -35,6 +35,7 @@ use crate::raft::options::TypeConfig;
 /// fraction is short compared to the spread of the timeouts.
 const STEPS_PER_HEARTBEAT: u32 = 5;
 
+#[derive(Clone)]
 pub struct HeartbeatTimer {
     pub groups: Weak<GroupSet>,
     pub peers: Peers,

@@ -136,6 +136,10 @@ groups:
         expr: onggi_mail_late_seconds > 900
         labels: { severity: ticket }
         annotations: { summary: "mail has waited for more than 15 minutes: `onggi admin mail status` says why" }
+      - alert: OnggiJobFailed
+        expr: increase(onggi_job_failures_total[1h]) > 0
+        labels: { severity: ticket }
+        annotations: { summary: "the background job {{ $labels.name }} failed on {{ $labels.instance }}: its log says why" }
       - alert: OnggiRocksErrors
         expr: onggi_rocks_background_errors > 0
         labels: { severity: ticket }

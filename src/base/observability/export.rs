@@ -14,7 +14,8 @@ use std::time::Duration;
 use anyhow::Context;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{Request, StatusCode};
-use onggi_storage_engine::env::{spawn, spawn_blocking};
+use onggi_storage_engine::env::spawn_blocking;
+use onggi_storage_engine::jobs::Jobs;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
@@ -101,11 +102,13 @@ impl Exports {
 
     /// Once in a process, before logging is initialized.
     pub fn start(self) -> anyhow::Result<()> {
+        // They run as long as the process.
+        let jobs = Jobs::detached();
         for queue in &self.queues {
             if let Destination::File(path) = &queue.0.destination {
                 open(path).with_context(|| format!("`audit.file`: cannot write to {}", path.display()))?;
             }
-            spawn(queue.clone().run());
+            jobs.spawn_resumable("export", queue.clone(), Queue::run);
         }
         EXPORTS.set(self).map_err(|_| anyhow::anyhow!("the exports were started twice"))
     }

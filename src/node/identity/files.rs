@@ -28,6 +28,7 @@ use crate::spare_copies;
 
 const FORMAT: u32 = 1;
 
+#[derive(Clone)]
 pub struct PeerFiles {
     data_dir: PathBuf,
 }

@@ -117,6 +117,7 @@ impl ReadEventService {
 
     /// Events that wait when it stops are lost.
     pub async fn run(self, link: Arc<dyn ReadEventLink>, stop: CancellationToken) {
+        self.queues.release_all();
         let mut sending = FuturesUnordered::new();
         loop {
             for target in self.queues.claim_idle() {
@@ -177,6 +178,13 @@ impl Queues {
         claimed
     }
 
+    /// Frees the targets whose senders have ended with a panic.
+    fn release_all(&self) {
+        for queue in self.by_target.lock().values_mut() {
+            queue.is_sending = false;
+        }
+    }
+
     /// After `None`, the caller is no longer the target's sender.
     fn take(&self, target: &str) -> Option<Vec<ReadEvent>> {
         let mut by_target = self.by_target.lock();
@@ -235,5 +243,7 @@ mod tests {
         assert_eq!(queues.take("other").map(|events| events.len()), Some(1));
         assert!(queues.take("other").is_none());
         assert_eq!(queues.dropped.load(Ordering::Relaxed), 3);
+        queues.release_all();
+        assert_eq!(queues.claim_idle(), ["slow"]);
     }
 }

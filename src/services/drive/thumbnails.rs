@@ -22,13 +22,13 @@ use bytes::Bytes;
 use futures::StreamExt;
 use onggi_base::admission::ticket;
 use onggi_cluster::id::{EntryId, UserId};
+use onggi_storage_engine::jobs::Jobs;
 use parking_lot::Mutex;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use rustix::process::Signal;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
-use tokio_util::task::AbortOnDropHandle;
 
 use crate::Error;
 use crate::drive::DriveService;
@@ -151,8 +151,11 @@ impl Thumbnails {
     }
 
     /// Removes the thumbnails of files that are gone from the disk, until the result is dropped.
-    pub fn keep_tidy(&self, drive: &DriveService) -> Option<AbortOnDropHandle<()>> {
-        self.on_disk.clone().map(|on_disk| AbortOnDropHandle::new(tokio::spawn(on_disk.keep_tidy(drive.clone()))))
+    pub fn keep_tidy(&self, drive: &DriveService) -> Option<Jobs> {
+        let state = (self.on_disk.clone()?, drive.clone());
+        let jobs = Jobs::default();
+        jobs.spawn_resumable("thumbnail cleanup", state, |(on_disk, drive)| on_disk.keep_tidy(drive));
+        Some(jobs)
     }
 
     /// Requests for the same thumbnail wait for one process, which ends when the request that began it does.

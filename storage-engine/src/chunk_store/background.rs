@@ -14,6 +14,7 @@ use crate::chunk_store::garbage_collector::{GarbageCollector, GarbageStep, Pace}
 use crate::chunk_store::scrubber::{ScrubStep, Scrubber};
 use crate::chunk_store::store::{Store, on_blocking_thread};
 use crate::error::{ErrorKind, Result};
+use crate::jobs::supervise;
 use crate::rocks::Rocks;
 
 /// How often the checkpoint task checks how much was appended.
@@ -55,6 +56,7 @@ const SCRUB_TICK: Duration = Duration::from_secs(60);
 /// rate can take half the time.
 const SCRUB_SLOWDOWN: u64 = 8;
 
+#[derive(Clone)]
 pub struct Background {
     pub(super) store: Arc<Store>,
     pub(super) wake: Arc<Wake>,
@@ -74,10 +76,12 @@ pub struct Wake {
 impl Background {
     /// Runs until stopped. A step in progress is finished first.
     pub async fn run(self, stop: CancellationToken) {
-        let loops = async {
-            tokio::join!(self.collect_garbage(&stop), self.scrub(&stop), self.audit(&stop), self.checkpoint(&stop))
-        };
-        loops.await;
+        tokio::join!(
+            supervise("garbage collection", &stop, || self.collect_garbage(&stop)),
+            supervise("scrub", &stop, || self.scrub(&stop)),
+            supervise("extent audit", &stop, || self.audit(&stop)),
+            supervise("index checkpoint", &stop, || self.checkpoint(&stop)),
+        );
     }
 
     async fn collect_garbage(&self, stop: &CancellationToken) {
@@ -126,11 +130,15 @@ impl Background {
 
     async fn scrub(&self, stop: &CancellationToken) {
         let mut limit = RateLimit::new(self.store.options.scrub_bytes_per_second, Instant::now());
-        let store = self.store.clone();
-        let opened = on_blocking_thread(move || Scrubber::open(store)).await;
-        let mut scrubber = match opened {
-            Ok(scrubber) => scrubber.with_database(self.rocks.clone()),
-            Err(error) => return tracing::error!(%error, "scrubs are disabled: cannot read the last position"),
+        let mut scrubber = loop {
+            let store = self.store.clone();
+            match on_blocking_thread(move || Scrubber::open(store)).await {
+                Ok(scrubber) => break scrubber.with_database(self.rocks.clone()),
+                Err(error) => tracing::warn!(%error, "cannot read the position of the last scrub; trying again"),
+            }
+            if stop.run_until_cancelled(sleep(RETRY_AFTER)).await.is_none() {
+                return;
+            }
         };
         while !stop.is_cancelled() {
             if !scrubber.position().running {

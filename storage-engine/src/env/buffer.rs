@@ -48,6 +48,20 @@ fn ask_for_huge_pages(memory: &mut [u8]) {
     unsafe { libc::madvise(memory.as_mut_ptr().cast(), memory.len(), libc::MADV_HUGEPAGE) };
 }
 
+/// Returns the memory of the kept buffers to the system, unless one of them is in use. Releasing only some of them would
+/// break up their huge pages.
+#[expect(unsafe_code, reason = "no crate has a safe `madvise` for memory of the heap")]
+pub fn release_buffers() {
+    let mut unused = UNUSED.lock();
+    if unused.len() < KEPT {
+        return;
+    }
+    let Some(start) = unused.iter_mut().map(|buffer| buffer.memory.as_mut_ptr()).min() else { return };
+    // SAFETY: the buffers lie side by side from `start` on, and the lock gives exclusive access to all of them. They read
+    // as zeros afterwards.
+    unsafe { libc::madvise(start.cast(), KEPT * BUFFER_BYTES, libc::MADV_DONTNEED) };
+}
+
 /// Begins at a page, and contains bytes of an earlier use until it is filled.
 pub struct Buffer {
     memory: Memory,

@@ -57,6 +57,17 @@ async fn text(store: &LogStore, group: u32) -> String {
     words.join(" ")
 }
 
+#[tokio::test]
+async fn a_panic_of_the_writer_fails_the_disk() {
+    let bench = Bench::new();
+    let store = bench.open();
+    store.append(1, entries(0..1, "a"), |_| panic!("injected by the test")).await;
+    let failed = tokio::time::timeout(std::time::Duration::from_secs(120), bench.poison.wait()).await;
+    failed.expect("the disk counts as failed");
+    assert!(append(&store, 1, entries(1..2, "a")).await.is_err());
+    assert!(store.close().await.is_err());
+}
+
 /// A database that is still open cannot be opened again.
 #[tokio::test]
 async fn a_store_that_is_dropped_has_let_go_of_its_files() {

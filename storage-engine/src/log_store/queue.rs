@@ -1,6 +1,7 @@
 //! Queue: passes changes to the writer, which is a thread. Tests use `simulated_queue`, where it may also be a task.
 
 use std::ops::Range;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Weak};
 use std::thread::{self, JoinHandle};
@@ -11,8 +12,11 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use crate::env::spawn_blocking;
 use crate::error::{Context, Error, ErrorKind, Result};
+use crate::jobs;
 use crate::log_store::Shared;
 use crate::log_store::writer::Writer;
+
+const WRITER_JOB: &str = "log writer";
 
 /// The room that its requests hold limits its size (`LogStore::room`).
 pub(super) struct Queue {
@@ -29,7 +33,7 @@ impl Queue {
         let (sender, requests) = channel();
         let (queue, shared) = (Arc::new(Mutex::new(requests)), writer.shared.clone());
         let requests = Arc::downgrade(&queue);
-        let thread = thread::Builder::new().name("log-writer".into()).spawn(move || writer.run(&queue));
+        let thread = thread::Builder::new().name("log-writer".into()).spawn(move || run_writer(writer, &queue));
         Ok(Self { sender, requests, writer: Mutex::new(Some(thread.context("start log writer")?)), shared })
     }
 
@@ -63,6 +67,17 @@ impl Queue {
             }
         };
         self.shared.poison.unless_it_hangs(ended).await
+    }
+}
+
+/// A writer that has panicked cannot be started again, because the logs in memory are ahead of those on the disk. So the
+/// disk counts as failed.
+fn run_writer(writer: Writer, queue: &Mutex<Receiver<Message>>) {
+    jobs::register(WRITER_JOB);
+    let poison = writer.shared.poison.clone();
+    if let Err(panic) = catch_unwind(AssertUnwindSafe(|| writer.run(queue))) {
+        jobs::record_failure(WRITER_JOB, &jobs::describe_panic(&*panic));
+        poison.set(writer_panicked());
     }
 }
 

@@ -173,8 +173,11 @@ impl Compactor {
         let mut pause = TICK;
         while stop.run_until_cancelled(sleep(pause)).await.is_some() && self.disk.poison().cause().is_none() {
             let begun = Instant::now();
-            let Ok((step, compactor)) = spawn_blocking(move || (self.step(), self)).await else {
-                return tracing::error!("the compactor of RocksDB has stopped: restart this node");
+            let (step, compactor) = match spawn_blocking(move || (self.step(), self)).await {
+                Ok(stepped) => stepped,
+                // The supervisor starts a new compactor.
+                Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                Err(_runtime_ends) => return,
             };
             self = compactor;
             pause = match step {

@@ -15,6 +15,7 @@ use onggi_cluster::data::DataClient;
 use onggi_metadata::account::UserRecord;
 use onggi_metadata::id::{ClusterId, UserId};
 use onggi_storage_engine::format::Record;
+use onggi_storage_engine::jobs::record_failure;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
@@ -126,7 +127,7 @@ impl DriveSyncJob {
                     }
                     // The error does not say which drive the task was for, so all of them start again.
                     Err(error) => {
-                        tracing::error!(%error, "a task that reconciles a drive failed");
+                        record_failure("drive replication", &format!("a task for one drive failed: {error}"));
                         running.abort_all();
                         kept.clear();
                         may_look = true;

@@ -18,6 +18,7 @@ use onggi_metadata::secret_box::SecretBox;
 use onggi_metadata::system_change::SystemChange;
 use onggi_metadata::view::MetadataView;
 use onggi_storage_engine::format::{Encoder, Record};
+use onggi_storage_engine::jobs::record_failure;
 use sha2::{Digest, Sha256};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -58,7 +59,7 @@ impl MirrorSender {
                         Ok((region, sync)) => _ = syncs.insert(region, Some(sync)),
                         // The error does not say which region the task was for, so all of them start again.
                         Err(error) => {
-                            tracing::error!(%error, "a task that sends accounts to a region failed");
+                            record_failure("account mirror", &format!("a task for one region failed: {error}"));
                             running.abort_all();
                             syncs.clear();
                         }

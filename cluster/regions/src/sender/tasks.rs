@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use onggi_storage_engine::jobs::count_panic;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -57,7 +58,7 @@ impl SenderTasks {
             let end = TaskGuard { tasks: self.clone(), task };
             self.tasks.spawn(async move {
                 let _end = end;
-                stop.run_until_cancelled(steps).await;
+                stop.run_until_cancelled(count_panic("region sender", steps)).await;
             });
         }
         is_new

@@ -2,18 +2,14 @@
 
 use std::sync::Arc;
 
-use futures::FutureExt;
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
-use tokio::task::JoinHandle;
-use tokio_util::sync::CancellationToken;
+use onggi_storage_engine::jobs::Jobs;
 
 use crate::client::{MetadataClient, Route, bucket_steps};
 use crate::cluster::options::ClusterOptions;
 use crate::cluster::start::{Starting, follow_replicas, replica_map};
 use crate::cluster::{Cluster, ClusterParts};
-use crate::data::DataNode;
-use crate::data::{Backfills, FinishRecoding, GroupState, GroupStates};
+use crate::data::{Backfills, DataNode, FinishRecoding, GroupState, GroupStates, LatencyMonitor};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, NodeId, VolumeId};
 use crate::jobs::lifecycle::LifecycleJob;
@@ -53,7 +49,7 @@ impl Starting {
             host: self.options.host.clone(),
             code: self.options.code,
             tolerance: self.options.tolerance,
-            tasks: Tasks::default(),
+            jobs: Jobs::detached(),
         };
         Cluster { inner: Arc::new(inner) }
     }
@@ -63,18 +59,19 @@ impl Starting {
             options, level, addresses, parts, publisher, data, replicas, load_reporter, gone, membership, ..
         } = self;
         let Parts { node, groups, placement, metadata, peers } = parts.clone();
-        let ClusterParts { tasks, lifecycle, repair_is_held, .. } = &*cluster.inner;
-        tasks.spawn("clock", |stop| self.clock.run(options.disk_kind, stop));
+        let ClusterParts { jobs, lifecycle, repair_is_held, .. } = &*cluster.inner;
+        let disk_kind = options.disk_kind;
+        jobs.spawn("clock sync", self.clock, move |clock, stop| clock.run(disk_kind, stop));
         // A cluster without membership records stays as it was founded, so there is nothing to follow.
         if membership.is_some() {
             let follower = PlacementUpdater::new(groups.system().clone(), metadata.clone(), publisher, addresses);
-            tasks.spawn("placement", |stop| follower.run(stop));
+            jobs.spawn("placement", follower, PlacementUpdater::run);
             let report = LevelReport { node, system: groups.system().clone(), metadata: metadata.clone(), level };
-            tasks.spawn("level report", |stop| report.run(stop));
-            let kind = KindReport { parts: parts.clone(), kind: options.disk_kind, engine: self.engine.clone() };
-            tasks.spawn_resumable("kind report", kind.run());
-            tasks.spawn_resumable("disk latency", self.latency.run());
-            tasks.spawn("residents", |stop| residents.run(stop));
+            jobs.spawn_finite("level report", report, LevelReport::run);
+            let kind = KindReport { parts: parts.clone(), kind: disk_kind, engine: self.engine.clone() };
+            jobs.spawn_resumable("kind report", kind, KindReport::run);
+            jobs.spawn_resumable("disk latency", self.latency, LatencyMonitor::run);
+            jobs.spawn("local groups", residents, LocalGroups::run);
             let volumes = VolumeRebalancer::new(
                 parts.clone(),
                 data.spaces().clone(),
@@ -83,34 +80,43 @@ impl Starting {
                 options.tolerance,
                 options.host.clone(),
             );
-            tasks.spawn_resumable("hosts", self.hosts.clone().run(node, peers, placement.clone()));
+            let view = placement.clone();
+            jobs.spawn_resumable("hosts", self.hosts.clone(), move |hosts| {
+                hosts.run(node, peers.clone(), view.clone())
+            });
             let is_held = repair_is_held.clone();
             let rebalancer = Rebalancer::new(parts.clone(), volumes, self.hosts, options.gone_after, gone, is_held);
-            move_groups(tasks, &options, parts, load_reporter, &data, rebalancer);
+            move_groups(jobs, &options, parts, load_reporter, &data, rebalancer);
         } else {
             // No other node reads what this one writes.
             let _ = level.heard(level.newest());
         }
         replicas.send_replace(Arc::new(replica_map(&placement.now())));
-        tasks.spawn("replica map", |stop| follow_replicas(placement.clone(), replicas, stop));
-        tasks.spawn("group maintenance", |stop| groups.clone().maintain(options.raft.purge_interval, stop));
-        tasks.spawn("bucket janitor", |stop| bucket_steps::run_janitor(metadata.clone(), stop));
-        tasks.spawn_resumable("dropped buckets", dropped_buckets::run(metadata.clone()));
-        tasks.spawn_resumable("lifecycle job", lifecycle.clone().run());
-        tasks.spawn("tree job", |stop| trees::run(metadata.clone(), options.trees, stop));
+        // It ends at once if nothing publishes placements.
+        jobs.spawn_finite("replica map", placement, move |placement, stop| {
+            follow_replicas(placement, replicas.clone(), stop)
+        });
+        let purge_interval = options.raft.purge_interval;
+        jobs.spawn("group maintenance", groups.clone(), move |groups, stop| groups.maintain(purge_interval, stop));
+        jobs.spawn("bucket janitor", metadata.clone(), bucket_steps::run_janitor);
+        jobs.spawn_resumable("dropped buckets", metadata.clone(), dropped_buckets::run);
+        jobs.spawn_resumable("lifecycle", lifecycle.clone(), LifecycleJob::run);
+        let retention = options.trees;
+        jobs.spawn("drive retention", metadata.clone(), move |metadata, stop| trees::run(metadata, retention, stop));
         if membership.is_some() {
-            tasks.spawn("data", |stop| data.clone().run(stop));
-            tasks.spawn("recoder", |stop| data.clone().recode(finish_recoding(node, metadata.clone()), stop));
+            jobs.spawn("data", data.clone(), DataNode::run);
+            let finish = finish_recoding(node, metadata);
+            jobs.spawn("recoder", data, move |data, stop| data.recode(finish.clone(), stop));
         } else {
-            tasks.spawn("data", |stop| data.clone().run_alone(stop));
+            jobs.spawn("sweep", data, DataNode::run_alone);
         }
         tracing::info!(node = node.0, groups = groups.all().len(), "cluster started");
     }
 }
 
-/// Starts the tasks that move groups to their places.
+/// Starts the jobs that move groups to their places.
 fn move_groups(
-    tasks: &Tasks,
+    jobs: &Jobs,
     options: &ClusterOptions,
     parts: Parts,
     load_reporter: LoadReporter,
@@ -119,8 +125,8 @@ fn move_groups(
 ) {
     let group_mover =
         GroupMover::new(parts.clone(), has_bytes(parts.groups.clone(), data.backfills()), data.spaces().clone());
-    tasks.spawn_resumable("mover", group_mover.run());
-    tasks.spawn_resumable("splitter", Splitter::new(parts.clone()).run());
+    jobs.spawn_resumable("mover", group_mover, GroupMover::run);
+    jobs.spawn_resumable("splitter", Splitter::new(parts.clone()), Splitter::run);
     let auto_split = AutoSplit {
         groups: parts.groups.clone(),
         placement: parts.placement.clone(),
@@ -129,8 +135,8 @@ fn move_groups(
         operations_max: options.group_operations_max,
         split_after: options.split_after,
     };
-    tasks.spawn_resumable("auto split", auto_split.run());
-    tasks.spawn_resumable("rebalancer", rebalancer.run());
+    jobs.spawn_resumable("auto split", auto_split, AutoSplit::run);
+    jobs.spawn_resumable("rebalancer", rebalancer, Rebalancer::run);
 }
 
 /// A learner has the bytes of a group when it has everything that is named in the log as of the first question.
@@ -151,41 +157,6 @@ fn finish_recoding(node: NodeId, metadata: MetadataClient) -> FinishRecoding {
             }
         })
     })
-}
-
-// The background tasks of a node, and how they end.
-
-#[derive(Default)]
-pub struct Tasks {
-    stop: CancellationToken,
-    running: Mutex<Vec<(&'static str, JoinHandle<()>)>>,
-}
-
-impl Tasks {
-    pub fn spawn<F: Future<Output = ()> + Send + 'static>(
-        &self,
-        name: &'static str,
-        run: impl FnOnce(CancellationToken) -> F,
-    ) {
-        self.running.lock().push((name, tokio::spawn(run(self.stop.clone()).boxed())));
-    }
-
-    /// Starts a task that a crash may interrupt at any point, and that may therefore be cancelled, too. It may be
-    /// waiting for nodes that do not answer.
-    pub fn spawn_resumable(&self, name: &'static str, run: impl Future<Output = ()> + Send + 'static) {
-        self.spawn(name, |stop| stop.run_until_cancelled_owned(run).map(drop));
-    }
-
-    /// Stops the tasks in the reverse order of their start. A second call does nothing.
-    pub async fn stop(&self) {
-        self.stop.cancel();
-        let tasks = std::mem::take(&mut *self.running.lock());
-        for (name, task) in tasks.into_iter().rev() {
-            if let Err(error) = task.await {
-                tracing::error!(task = name, %error, "a background task failed");
-            }
-        }
-    }
 }
 
 // Determines what the data path must know for certain about a group: its current state, or that it is elsewhere.

@@ -82,6 +82,7 @@ impl Passes {
 
     /// Runs until `stop`. A group that is new on this node gets its first pass immediately.
     pub async fn run(self, stop: CancellationToken) {
+        self.parts.schedule.release_all();
         let workers = (0..PASSES_MAX).map(|_| self.clone().work(stop.clone()));
         futures::future::join_all(workers).await;
     }

@@ -136,6 +136,20 @@ impl RepairQueue {
         taken
     }
 
+    /// Drops the jobs that were taken and not returned, because their worker has panicked. The next pass finds them again.
+    pub fn drop_taken(&self) {
+        let jobs = &mut *self.jobs.lock();
+        let taken = jobs.known.len() - jobs.due.len();
+        if taken == 0 {
+            return;
+        }
+        let waiting: HashSet<_> = jobs.due.values().map(|job| job.repair.key()).collect();
+        jobs.known.retain(|key, _| waiting.contains(key));
+        jobs.unreferenced.retain(|key| waiting.contains(key));
+        jobs.dropped += taken as u64;
+        jobs.overflowed = true;
+    }
+
     pub fn done(&self, job: &Job) {
         self.jobs.lock().forget(job);
     }

@@ -45,6 +45,7 @@ pub type HasBytes = Arc<dyn Fn(NodeId, GroupId) -> BoxFuture<'static, Result<boo
 
 type Leaders = Arc<BTreeMap<GroupId, NodeId>>;
 
+#[derive(Clone)]
 pub struct GroupMover {
     parts: Parts,
     has_bytes: HasBytes,

@@ -44,12 +44,14 @@ const MOVES_MAX: usize = 4;
 
 type Targets = BTreeMap<GroupId, Vec<NodeId>>;
 
+#[derive(Clone)]
 struct Planned {
     placement: Arc<Placement>,
     nodes: Vec<NodeView>,
     targets: Arc<Targets>,
 }
 
+#[derive(Clone)]
 pub struct Rebalancer {
     parts: Parts,
     hosts: Hosts,

@@ -26,6 +26,7 @@ const RETRY: Duration = Duration::from_secs(1);
 /// before it is open.
 const WAITING: Duration = Duration::from_millis(20);
 
+#[derive(Clone)]
 pub struct LocalGroups {
     parts: Parts,
     /// Groups that are elsewhere and have left nothing on this node.

@@ -26,6 +26,7 @@ use crate::raft::{Group, GroupSet};
 /// Interval for checking a split in progress. A new one starts with a change of the placement.
 const INTERVAL: Duration = Duration::from_millis(50);
 
+#[derive(Clone)]
 pub struct Splitter {
     parts: Parts,
 }
@@ -113,6 +114,7 @@ const SPREAD_LIMIT_PART: u64 = 50;
 /// together.
 const GROUPS_PER_NODE_MAX: usize = 64;
 
+#[derive(Clone)]
 pub struct AutoSplit {
     pub groups: Arc<GroupSet>,
     pub placement: PlacementView,

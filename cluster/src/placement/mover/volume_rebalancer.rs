@@ -37,6 +37,7 @@ const TARGETS_MAX: usize = 64;
 /// A group with more bytes than this gets several volumes, so that they can be spread over many disks.
 const OLD_VOLUME_BYTES: u64 = 1 << 30;
 
+#[derive(Clone)]
 pub struct VolumeRebalancer {
     parts: Parts,
     spaces: DiskSpaces,

@@ -9,6 +9,7 @@ use onggi_cluster::id::{EntryId, LinkId, UserId};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::transfer::{self, TransferChange, TransferEnd, TransferRecord, TransferState};
 use onggi_cluster::metadata::tree::transfer::{TransferRun, TransferStep};
+use onggi_storage_engine::jobs::count_panic;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -91,7 +92,10 @@ impl TransferService {
             let has_turn = job.state != TransferState::Copying
                 || tasks.len() < AT_ONCE_MAX && tasks.values().all(|(from, _)| *from != job.from);
             if has_turn {
-                let start = || (job.from, AbortOnDropHandle::new(tokio::spawn(self.clone().finish(job.id))));
+                let start = || {
+                    let work = count_panic("folder transfers", self.clone().finish(job.id));
+                    (job.from, AbortOnDropHandle::new(tokio::spawn(work)))
+                };
                 tasks.entry(job.id).or_insert_with(start);
             }
         }

@@ -122,6 +122,13 @@ impl PassSchedule {
         Some(group)
     }
 
+    /// Lets groups be taken again whose pass was ended by a panic. No pass may be running.
+    pub fn release_all(&self) {
+        for entry in self.inner.groups.lock().values_mut() {
+            entry.running = false;
+        }
+    }
+
     pub fn set_left(&self, group: GroupId, left: Left) {
         if let Some(entry) = self.inner.groups.lock().get_mut(&group) {
             entry.left = left;
