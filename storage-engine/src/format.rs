@@ -260,8 +260,8 @@ impl Level {
     /// Used where no level is given, because every release reads it.
     pub const FIRST: Level = Level(1);
     /// The newest level of this release. The first change of a format after a release raises it: commit 0d1ef5e wrote
-    /// level 1, and dd256ca level 2.
-    pub const NEWEST: Level = Level(3);
+    /// level 1, dd256ca level 2, and b2f29ef3 level 3.
+    pub const NEWEST: Level = Level(4);
 }
 
 impl Default for Level {

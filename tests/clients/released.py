@@ -136,6 +136,12 @@ def fill(machine):
     drive.call("star", path="/trip", starred=True)
     for path in ("/trip", "/single"):
         post(drive, "members/set", path=path, user="ben")
+
+    for command in ("team create sales", "team add sales ben", "space create market", "space add market sales --team"):
+        machine.admin(*command.split())
+    machine.admin("space", "add", "market", "ann", "--role", "manager")
+    for seed, size in enumerate([100, 300 * KIB]):
+        s3.put_object(Bucket="market--drive", Key="plans/budget", Body=body(size, seed))
     return keys
 
 
@@ -148,9 +154,10 @@ def post(drive, route, **asked):
 def look_everywhere(machine, keys):
     s3, limited = client(machine, keys["ann"]), client(machine, keys["deploy"])
     ann, ben = (Drive(sign_in(server_of(machine), name)) for name in ("ann", "ben"))
+    spaces = [f"{space['name']}--drive" for space in machine.admin("space", "list")["spaces"]]
     return {
         # Access logs come into the other bucket.
-        "buckets": {bucket: look_into(s3, bucket) for bucket in ("jars", "site", "ann--drive")},
+        "buckets": {bucket: look_into(s3, bucket) for bucket in ("jars", "site", "ann--drive", *spaces)},
         "settings": {call: setting(getattr(s3, call), "site", member) for call, member in SETTINGS_SINCE_0_2.items()},
         "grants": s3.get_object_acl(Bucket="site", Key="index.html")["Grants"],
         "own key": s3.get_object(Bucket="logs", Key="own key", **OWN_KEY)["Body"].read().decode(),
