@@ -18,7 +18,7 @@ use crate::data::encryption::stored_bytes;
 use crate::data::{ContentStream, DataClient};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, BucketId, OwnerKey, UserId};
-use crate::metadata::backup::{self, InlinePayload, Kept, Pack, PackPayloads, RestoreCluster, RestoreOwner, StoredRow};
+use crate::metadata::backup::{self, InlinePayload, Pack, PackPayloads, RestoreCluster, RestoreOwner, StoredRow};
 use crate::metadata::command::Change;
 use crate::metadata::key::{self, OwnerSpace, SystemSpace};
 use crate::metadata::membership::RangeRecord;
@@ -112,8 +112,10 @@ impl Packs {
 fn cut(view: &dyn MetadataView, range: &KeyRange) -> Result<(Pack, BTreeSet<BlobId>)> {
     let (mut pack, mut inline, mut pack_bytes, mut failure) = (Pack::default(), BTreeSet::new(), 0, None);
     view.scan(range.bounds(), &mut |key, value| {
-        if !backup::is_backed_up(key) {
-            return ControlFlow::Continue(());
+        match backup::is_backed_up(key) {
+            Ok(true) => {}
+            Ok(false) => return ControlFlow::Continue(()),
+            Err(error) => failure = Some(error),
         }
         let mut row_bytes = (key.len() + value.len()) as u64;
         match contents::referenced_by(key, value) {
@@ -280,7 +282,7 @@ impl Backups {
 
     /// Call it when the records of all users are restored. `has_master_key`: this cluster has that of the backup.
     pub async fn put_accounts(&self, backup_ms: u64, mut pack: Pack, has_master_key: bool) -> Result<()> {
-        pack.rows.retain(|row| has_master_key || backup::kept_of_system(&row.key) != Kept::WithMasterKey);
+        pack.rows.retain(|row| has_master_key || !backup::needs_master_key(&row.key));
         self.put_system_rows(backup_ms, pack.rows).await
     }
 

@@ -111,9 +111,7 @@ pub(super) fn apply(
 
 fn system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decision<Outcome> {
     let outcome = decide_system_change(draft, change)?;
-    if region::accounts::concerns_accounts(change) {
-        region::accounts::raise_revision(draft)?;
-    }
+    region::accounts::note_change(draft, change)?;
     Ok(outcome)
 }
 

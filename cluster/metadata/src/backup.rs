@@ -1,5 +1,6 @@
-//! Backup: which records a backup has, and the commands that put them into a new cluster (docs/internals/backup.md).
-//! Does not own: moving the bytes, and the order of the steps (`onggi_cluster::backup`).
+//! Backup: the commands that put the records of a backup into a new cluster (docs/internals/backup.md).
+//! Does not own: which records a backup has (`key::table::Backup`), moving the bytes, and the order of the steps
+//! (`onggi_cluster::backup`).
 //! Cost: commands are linear in their rows, and `derived_rows` in the buckets that the user ever had.
 //! Invariant: while a restore is under way, nobody else creates a user or a bucket. The records of owners are written only
 //! while no name leads to them.
@@ -16,6 +17,7 @@ use crate::contents::Naming;
 use crate::error::{Error, ErrorKind, Result};
 use crate::field::{Field, Record};
 use crate::id::{BlobId, BucketId, OwnerKey, RequestId, UserId, VolumeId};
+use crate::key::table::Backup;
 use crate::key::{
     self, BucketKey, BucketSpace, Key, OwnerSpace, OwnerTableKey, Referent, SystemKey, SystemSpace, TreeKey,
 };
@@ -86,100 +88,14 @@ pub enum RestoreOwner {
     RestoreRows { rows: Vec<StoredRow>, payloads: Vec<InlinePayload>, clock: u64 },
 }
 
-/// What becomes of a record of the system group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kept {
-    Always,
-    /// It has a secret under the master key, or lists one that has.
-    WithMasterKey,
-    /// Made again from the records of its owner, because two groups cannot be read at one moment.
-    Derived,
-    /// It is about the machines of this cluster or about other clusters that trust this one, or an index that is made
-    /// when it is needed.
-    Never,
+/// Returns whether a backup has the record under this key.
+pub fn is_backed_up(key: &[u8]) -> Result<bool> {
+    Ok(matches!(key::parse(key)?.table().backup, Backup::Copied | Backup::WithKey))
 }
 
-pub fn kept(key: &SystemKey) -> Kept {
-    match key {
-        SystemKey::Cluster
-        | SystemKey::User(_)
-        | SystemKey::UserName { .. }
-        | SystemKey::TeamSpace(_)
-        | SystemKey::Team(_)
-        | SystemKey::TeamName { .. }
-        | SystemKey::TeamMember { .. }
-        | SystemKey::UserTeam { .. }
-        | SystemKey::TeamShare { .. }
-        | SystemKey::Password(_)
-        // Even without the master key, or the password alone would open the account.
-        | SystemKey::Factors(_)
-        | SystemKey::FactorDemand
-        | SystemKey::IamUser { .. }
-        | SystemKey::MirroredUser { .. }
-        | SystemKey::UserHome(_)
-        | SystemKey::LinkHolder(_)
-        | SystemKey::Person(_)
-        | SystemKey::SpreadKeys(_)
-        | SystemKey::UserRate(_)
-        | SystemKey::Contact(_)
-        | SystemKey::BucketRate { .. }
-        | SystemKey::Subject { .. } => Kept::Always,
-        SystemKey::AccessKey { .. }
-        | SystemKey::UserKey { .. }
-        | SystemKey::KeyMaker { .. }
-        | SystemKey::KeyRate { .. }
-        | SystemKey::MasterKeys
-        | SystemKey::LimitedKey { .. }
-        | SystemKey::UserLimitedKey { .. }
-        | SystemKey::NamedKey { .. }
-        | SystemKey::NotificationTarget { .. } => Kept::WithMasterKey,
-        SystemKey::BucketName { .. }
-        | SystemKey::UserBucket { .. }
-        | SystemKey::ReplicatedBucket { .. }
-        | SystemKey::LifecycleBucket { .. }
-        | SystemKey::NotifiedUser(_)
-        | SystemKey::DroppedBucket { .. } => Kept::Derived,
-        // A restore must neither send mail again nor bring back a link that was used.
-        SystemKey::MailLink { .. }
-        | SystemKey::QueuedMail { .. }
-        | SystemKey::MailBudget { .. }
-        | SystemKey::MailState => Kept::Never,
-        SystemKey::PartitionMap
-        | SystemKey::Node(_)
-        | SystemKey::NodeDisk(_)
-        | SystemKey::JoinToken(_)
-        | SystemKey::Authority
-        | SystemKey::GroupNodes(_)
-        | SystemKey::Split(_)
-        | SystemKey::Region { .. }
-        | SystemKey::RegionToken(_)
-        | SystemKey::Accounts
-        | SystemKey::RegionAccounts { .. }
-        | SystemKey::Levels
-        | SystemKey::Volume(_)
-        | SystemKey::Tolerance
-        | SystemKey::Transfer { .. }
-        | SystemKey::DiskKind(_)
-        | SystemKey::IamIndex(_)
-        | SystemKey::IamTerm { .. }
-        | SystemKey::Restore => Kept::Never,
-    }
-}
-
-/// Like `kept`. Everything else that is no record of the system group is never kept.
-pub fn kept_of_system(key: &[u8]) -> Kept {
-    match key::parse(key) {
-        Ok(Key::System(key)) => kept(&key),
-        _ => Kept::Never,
-    }
-}
-
-/// Whether a backup has the record. A total is left out, because it is about the groups of this cluster.
-pub fn is_backed_up(key: &[u8]) -> bool {
-    match OwnerSpace::owner_of(key) {
-        Some(owner) => key != OwnerSpace(owner).total(),
-        None => matches!(kept_of_system(key), Kept::Always | Kept::WithMasterKey),
-    }
+/// Returns whether the record under this key is restored only into a cluster with the backup's master key.
+pub fn needs_master_key(key: &[u8]) -> bool {
+    key::parse(key).is_ok_and(|key| key.table().backup == Backup::WithKey)
 }
 
 // ---- queries ----
@@ -347,7 +263,7 @@ fn put_system_row(draft: &mut Draft<'_>, row: &StoredRow) -> Decision<()> {
     }
     let Ok(Key::System(key)) = key::parse(&row.key) else { return Err(Refusal::InvalidRestore.into()) };
     match &key {
-        _ if kept(&key) == Kept::Never => return Err(Refusal::InvalidRestore.into()),
+        _ if key.table().backup == Backup::Omitted => return Err(Refusal::InvalidRestore.into()),
         SystemKey::Cluster => {
             let mut cluster: ClusterRecord = draft.get(&row.key)?.ok_or(Refusal::InvalidRestore)?;
             cluster.last_user = cluster.last_user.max(read::<ClusterRecord>(row)?.last_user);

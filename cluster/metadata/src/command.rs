@@ -2,6 +2,8 @@
 //! Owns: the types of changes. The proposer chooses the time and random numbers and sends them along, so that `apply`
 //! gives the same result on every node.
 
+pub mod effects;
+
 use bytes::Bytes;
 use onggi_storage_engine::error::Error;
 use onggi_storage_engine::format::{Decoder, Encoder, Level};

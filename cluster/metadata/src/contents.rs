@@ -1,11 +1,12 @@
 //! Contents: the records that reference stored bytes, for those who walk all records of an owner.
-//! Invariant: every kind of key is listed here, so a new one that references bytes cannot be forgotten.
+//! Does not own: which tables these are. Each table says so itself (`key::table::References`).
 
 use bytes::Bytes;
 use onggi_storage_engine::format::{Level, Record};
 
 use crate::error::Result;
-use crate::key::{self, BucketKey, Key, TreeKey};
+use crate::key;
+use crate::key::table::References;
 use crate::object::{Content, VersionKind, VersionRecord};
 use crate::tree::{EntryKind, EntryRecord, RevisionRecord, TrashRecord};
 use crate::upload::PartRecord;
@@ -22,64 +23,14 @@ pub enum Naming {
 impl Naming {
     /// Returns `None` for a record of another kind.
     pub fn read(key: &[u8], value: &[u8]) -> Result<Option<Self>> {
-        let Key::Bucket(_, key) = key::parse(key)? else { return Ok(None) };
-        Ok(match key {
-            BucketKey::Object { .. } | BucketKey::Version { .. } => Some(Self::Version(Record::from_bytes(value)?)),
-            BucketKey::Part { .. } => Some(Self::Part(Record::from_bytes(value)?)),
-            BucketKey::Tree(key) => Self::of_tree(&key, value)?,
-            BucketKey::Bucket
-            | BucketKey::Counters
-            | BucketKey::Lifecycle
-            | BucketKey::Notifications
-            | BucketKey::Dropped
-            | BucketKey::LockCheck
-            | BucketKey::Policy
-            | BucketKey::NullVersion { .. }
-            | BucketKey::LatestMarker { .. }
-            | BucketKey::Alias { .. }
-            | BucketKey::Upload { .. }
-            | BucketKey::Manifest { .. }
-            | BucketKey::CompletedUpload { .. }
-            | BucketKey::Rename { .. }
-            | BucketKey::Replication(_) => None,
-        })
-    }
-
-    /// A finished upload session only has a record of its result.
-    fn of_tree(key: &TreeKey, value: &[u8]) -> Result<Option<Self>> {
-        Ok(match key {
-            TreeKey::Entry { .. } => Some(Self::Entry(Record::from_bytes(value)?)),
-            TreeKey::Trash { .. } => Some(Self::Trash(Record::from_bytes(value)?)),
-            TreeKey::Revision { .. } => Some(Self::Revision(Record::from_bytes(value)?)),
-            TreeKey::Tree
-            | TreeKey::Name { .. }
-            | TreeKey::Place(_)
-            | TreeKey::Change { .. }
-            | TreeKey::FileChange { .. }
-            | TreeKey::Vacated { .. }
-            | TreeKey::Session(_)
-            | TreeKey::SessionPart { .. }
-            | TreeKey::UploadReserve(_)
-            | TreeKey::Link(_)
-            | TreeKey::Stood { .. }
-            | TreeKey::Moment { .. }
-            | TreeKey::Brake
-            | TreeKey::Comment { .. }
-            | TreeKey::CommentToken { .. }
-            | TreeKey::CommentCount(_)
-            | TreeKey::CommentBytes(_)
-            | TreeKey::Copy(_)
-            | TreeKey::RegionDrive { .. }
-            | TreeKey::Twin { .. }
-            | TreeKey::TwinThere { .. }
-            | TreeKey::Unsettled { .. }
-            | TreeKey::Comparison { .. }
-            | TreeKey::RegionMark { .. }
-            | TreeKey::Dav(_)
-            | TreeKey::PathBound(_)
-            | TreeKey::FeedTrim
-            | TreeKey::Member { .. } => None,
-        })
+        Ok(Some(match key::parse(key)?.table().bytes {
+            References::None => return Ok(None),
+            References::Version => Self::Version(Record::from_bytes(value)?),
+            References::Part => Self::Part(Record::from_bytes(value)?),
+            References::Entry => Self::Entry(Record::from_bytes(value)?),
+            References::Trash => Self::Trash(Record::from_bytes(value)?),
+            References::Revision => Self::Revision(Record::from_bytes(value)?),
+        }))
     }
 
     /// Returns the content and its plain size; `None` for a folder or a delete marker.

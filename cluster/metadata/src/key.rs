@@ -1,19 +1,24 @@
 //! Keys: the place of each record (docs/internals/data-layout.md).
-//! Owns: the bytes of every metadata key, their order, and parsing them. Each kind of key is one row in `key/table.rs`.
+//! Owns: the bytes of every metadata key, their order, and parsing them. Each kind of key is one row in
+//! `key/owner_tables.rs` or `key/system_tables.rs`.
 //! Does not own: the records under the keys (`record`).
 //! Invariant: byte order of keys is the order of their parts; numbers are big endian, text is its UTF-8 bytes.
 
+mod owner_tables;
 mod part;
 mod ranges;
-mod table;
+mod system_tables;
+pub mod table;
 
 use part::Part;
+use table::Table;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{BlobId, BucketId, GroupId, OwnerKey};
 
+pub use owner_tables::{BucketKey, GroupKey, OwnerTableKey, ReplicationKey, TreeKey};
 pub use part::Referent;
-pub use table::{BucketKey, GroupKey, OwnerTableKey, ReplicationKey, SystemKey, TreeKey};
+pub use system_tables::SystemKey;
 
 #[cfg(test)]
 mod key_test;
@@ -114,6 +119,23 @@ pub enum Key {
     Owner(OwnerKey, OwnerTableKey),
     Bucket(BucketSpace, BucketKey),
     System(SystemKey),
+}
+
+impl Key {
+    pub fn table(&self) -> &'static Table {
+        match self {
+            Self::Group(_, key) => key.table(),
+            Self::Owner(_, key) => key.table(),
+            Self::Bucket(_, key) => key.table(),
+            Self::System(key) => key.table(),
+        }
+    }
+}
+
+/// Returns every table.
+pub fn tables() -> impl Iterator<Item = &'static Table> {
+    let of_buckets = [BucketKey::TABLES, ReplicationKey::TABLES, TreeKey::TABLES];
+    [GroupKey::TABLES, OwnerTableKey::TABLES, SystemKey::TABLES].into_iter().chain(of_buckets).flatten()
 }
 
 pub fn parse(key: &[u8]) -> Result<Key> {

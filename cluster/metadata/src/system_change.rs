@@ -9,6 +9,7 @@ use crate::account::person::PersonChange;
 use crate::account::team::TeamChange;
 use crate::account::{AccessKeyRecord, SetPassword};
 use crate::backup::RestoreCluster;
+use crate::command::effects::Effects;
 use crate::field::Field;
 use crate::id::{BucketId, GroupId, HostId, NodeId, OwnerKey, RequestId, TokenId, UserId, VolumeId};
 use crate::mail::MailChange;
@@ -23,198 +24,267 @@ use crate::region::{AccountsReport, HomeRevision, MirrorUser, NewRegion, RegionU
 use crate::transfer::TransferChange;
 
 /// Changes decided by the system group.
-#[derive(Clone, Debug, PartialEq, Field)]
+#[derive(Clone, Debug, PartialEq, Field, Effects)]
+#[effects(quota = Free)]
 pub enum SystemChange {
     /// Creates the root user with its key. It is the first change of a new cluster, and refused if there is a user
     /// already.
     #[tag(1)]
+    #[effects(regions = Sent)]
     InitializeCluster { cluster_name: String, root_key: AccessKeyRecord },
     #[tag(2)]
+    #[effects(regions = Announced)]
     CreateUser { name: String, admin: bool, quota_bytes: Option<u64> },
     /// Needs format level 3. Creates a user that nobody signs in as.
     #[tag(155)]
+    #[effects(regions = Announced)]
     CreateSpace { name: String, quota_bytes: Option<u64> },
     #[tag(3)]
+    #[effects(regions = Announced)]
     UpdateUser { user: UserId, enabled: Option<bool>, quota_bytes: Option<Option<u64>> },
     /// Also removes the user's access keys. Refused for the root user, and while the user owns a bucket name.
     #[tag(4)]
+    #[effects(regions = Announced)]
     DeleteUser { user: UserId },
     #[tag(5)]
+    #[effects(regions = Announced)]
     CreateAccessKey { key: AccessKeyRecord },
     #[tag(6)]
+    #[effects(regions = Announced)]
     UpdateAccessKey { access_key: String, enabled: bool },
     #[tag(7)]
+    #[effects(regions = Announced)]
     DeleteAccessKey { access_key: String },
     #[tag(8)]
+    #[effects(regions = Local)]
     ReserveBucketName { name: String, owner: UserId, location: String, object_lock: bool },
     /// Needs format level 3. Like `ReserveBucketName`, and gives the bucket a key of its own if the user has one left.
     #[tag(120)]
+    #[effects(regions = Local)]
     ReserveSpreadName { name: String, owner: UserId, location: String, object_lock: bool },
     /// Step 3 of creating a bucket: the owner's group has it.
     #[tag(9)]
+    #[effects(regions = Local)]
     ConfirmBucketName { name: String, reservation: RequestId },
     /// Step 2 of deleting a bucket. Refused unless the name has this reservation.
     #[tag(10)]
+    #[effects(regions = Local)]
     ReleaseBucketName { name: String, reservation: RequestId },
     /// Refused unless there is no map yet, or its epoch is one less than that of the new one.
     #[tag(11)]
+    #[effects(regions = Local)]
     SetPartitionMap { map: PartitionMap },
     /// Registers node 1 of a cluster that has no nodes yet. Repeating it with the same disk gives the same node.
     #[tag(12)]
+    #[effects(regions = Local)]
     RegisterFounder { founder: NewNode },
     /// Refused if there is one already, because all certificates depend on it.
     #[tag(13)]
+    #[effects(regions = Local)]
     SetAuthority { authority: AuthorityRecord },
     #[tag(14)]
+    #[effects(regions = Local)]
     CreateJoinToken { token: TokenId, expires_ms: u64, zone: Option<String> },
     /// Refused if the token was used. Then the node has to be removed instead.
     #[tag(15)]
+    #[effects(regions = Local)]
     RevokeJoinToken { token: TokenId },
     /// Uses up the token. Repeating it with the same token and disk gives the same node, so that an interrupted join
     /// can continue.
     #[tag(16)]
+    #[effects(regions = Local)]
     AdmitNode { token: TokenId, node: NewNode },
     /// A zone belongs to the host, so a new one applies to all of its nodes.
     #[tag(17)]
+    #[effects(regions = Local)]
     UpdateNode { node: NodeId, update: NodeUpdate },
     /// Adds a disk to the host of the node `beside`, as a new node. Repeating it with the same disk gives the same
     /// node.
     #[tag(24)]
+    #[effects(regions = Local)]
     AdmitDisk { beside: NodeId, node: NewNode },
     /// Updates all nodes of a host except removed ones, or none of them.
     #[tag(25)]
+    #[effects(regions = Local)]
     UpdateHost { host: HostId, update: NodeUpdate },
     /// Reports the newest format level that the node can write. Raises the cluster's level if all members can write a
     /// newer one.
     #[tag(27)]
+    #[effects(regions = Local)]
     ReportLevel { node: NodeId, newest: Level },
     /// Needs format level 3.
     #[tag(29)]
+    #[effects(regions = Local)]
     ReportDiskKind(DiskKindRecord),
     /// Refused unless the current record has `expected_step` (0: there is none). The new record gets the next step.
     #[tag(18)]
+    #[effects(regions = Local)]
     SetGroup { record: GroupRecord, expected_step: u64 },
     /// Refused unless the map has `epoch`, and while another split is in progress.
     #[tag(19)]
+    #[effects(regions = Local)]
     BeginSplit { parent: GroupId, boundary: OwnerKey, epoch: u64 },
     /// Follows when the parent's log has the split: updates the map and records the child's nodes. Repeating it does
     /// nothing.
     #[tag(20)]
+    #[effects(regions = Local)]
     FinishSplit { child: GroupId, voters: Vec<NodeId>, floor: u64 },
     #[tag(26)]
+    #[effects(regions = Announced)]
     SetPassword(SetPassword),
     /// Needs format level 3.
     #[tag(160)]
+    #[effects(regions = Sent)]
     ChangeFactors(FactorChange),
     /// Marks a bucket that has replication rules, so that a node sends its versions. Repeating it does nothing.
     #[tag(30)]
+    #[effects(regions = Local)]
     MarkReplicated { user: UserId, bucket: BucketId },
     /// Only for a deleted bucket: its number is never reused.
     #[tag(31)]
+    #[effects(regions = Local)]
     UnmarkReplicated { user: UserId, bucket: BucketId },
     /// Marks a bucket that has lifecycle rules, so that a node follows them. `has_changed` makes a node that already
     /// does so check the bucket again at once.
     #[tag(32)]
+    #[effects(regions = Local)]
     MarkLifecycle { user: UserId, bucket: BucketId, has_changed: bool },
     /// Only for a deleted bucket: its number is never reused.
     #[tag(33)]
+    #[effects(regions = Local)]
     UnmarkLifecycle { user: UserId, bucket: BucketId },
     /// Needs format level 3.
     #[tag(185)]
+    #[effects(regions = Local)]
     Transfer(TransferChange),
     #[tag(40)]
+    #[effects(regions = Local)]
     CreateRegionToken { token: TokenId, expires_ms: u64 },
     /// Uses up the token. Repeating it with the same token and cluster does nothing, so that an interrupted
     /// introduction can continue.
     #[tag(41)]
+    #[effects(regions = Announced)]
     AdmitRegion { token: TokenId, region: NewRegion },
     /// Repeating it for the same cluster and name only changes the addresses.
     #[tag(42)]
+    #[effects(regions = Announced)]
     AddRegion { region: NewRegion },
     #[tag(43)]
+    #[effects(regions = Sent)]
     UpdateRegion { name: String, update: RegionUpdate },
     #[tag(44)]
+    #[effects(regions = Announced)]
     RemoveRegion { name: String },
     /// Sets whether users are sent to another region, and taken from it. If neither, the agreement is deleted.
     #[tag(45)]
+    #[effects(regions = Announced)]
     AgreeAccounts { region: String, sends: bool, takes: bool },
     /// Reports how far another region has this cluster's users, and what went wrong.
     #[tag(46)]
+    #[effects(regions = Local)]
     ReportAccounts { region: String, agreement: u64, report: AccountsReport },
     /// Notes the revision at which a region sends its users. Older ones are refused from then on.
     #[tag(47)]
+    #[effects(regions = Received)]
     HearAccounts { from: HomeRevision },
     #[tag(48)]
+    #[effects(regions = Received)]
     MirrorUser(MirrorUser),
     /// Follows the deletion of the user with this number in its home region. Repeating it does nothing.
     #[tag(49)]
+    #[effects(regions = Received)]
     ForgetUser { from: HomeRevision, number: UserId },
     /// Replaces a target of the same name.
     #[tag(60)]
+    #[effects(regions = Local)]
     SetNotificationTarget { target: NotificationTargetRecord },
     #[tag(61)]
+    #[effects(regions = Local)]
     RemoveNotificationTarget { name: String },
     #[tag(62)]
+    #[effects(regions = Local)]
     MarkNotified { user: UserId },
     /// Marks a bucket that is dropped, or soon will be, so that a node deletes its remaining rows.
     #[tag(70)]
+    #[effects(regions = Local)]
     MarkDropped { user: UserId, bucket: BucketId },
     /// Only for a dropped bucket that has no rows left.
     #[tag(71)]
+    #[effects(regions = Local)]
     UnmarkDropped { user: UserId, bucket: BucketId },
     /// Creates a volume on each of these lists of nodes. Refused unless `last` is the last volume (0: there is none).
     #[tag(80)]
+    #[effects(regions = Local)]
     CreateVolumes { last: VolumeId, data_shards: u16, holders: Vec<Vec<NodeId>> },
     /// Makes volumes of the bytes that lie with a group, without moving them.
     #[tag(81)]
+    #[effects(regions = Local)]
     DetachBytes { group: GroupId, owners: RangeRecord, parts: u16 },
     /// The next two are refused unless the current record has `expected_step`.
     #[tag(82)]
+    #[effects(regions = Local)]
     SetVolumeTarget { volume: VolumeId, target: Vec<NodeId>, expected_step: u64 },
     /// `node` joins the placement: it is in the target, and has everything that was acknowledged in the volume.
     #[tag(83)]
+    #[effects(regions = Local)]
     JoinPlacement { volume: VolumeId, node: NodeId, expected_step: u64 },
     /// The next five need format level 3 (docs/internals/safety.md).
     #[tag(84)]
+    #[effects(regions = Local)]
     SetTolerance { failures: u16 },
     #[tag(85)]
+    #[effects(regions = Local)]
     BeginRecoding { volume: VolumeId, data_shards: u16, parity_shards: u16, expected_step: u64 },
     /// An empty target makes the recoding wait.
     #[tag(86)]
+    #[effects(regions = Local)]
     SetRecodingTarget { volume: VolumeId, target: Vec<NodeId>, expected_step: u64 },
     /// `node` has its new shard of everything that was acknowledged in the volume.
     #[tag(87)]
+    #[effects(regions = Local)]
     FinishRecoding { volume: VolumeId, node: NodeId, target_step: u64 },
     #[tag(88)]
+    #[effects(regions = Local)]
     SwitchCode { volume: VolumeId, expected_step: u64 },
     #[tag(90)]
+    #[effects(regions = Local)]
     ChangeIamUser { account: UserId, name: String, change: IamChange },
     /// `UpdateAccessKey` and `DeleteAccessKey` also change limited keys.
     #[tag(91)]
+    #[effects(regions = Local)]
     CreateLimitedKey { key: LimitedKeyRecord },
     /// Needs format level 3.
     #[tag(150)]
+    #[effects(regions = Local)]
     ChangeTeam(TeamChange),
     /// Needs format level 3. Creates a key for another user, limited if it has `rights`, and notes who made it.
     #[tag(95)]
+    #[effects(regions = Sent)]
     CreateKeyAsAdmin { key: AccessKeyRecord, rights: Option<KeyRights>, expires_ms: Option<u64>, maker: String },
     /// Needs format level 3.
     #[tag(140)]
+    #[effects(regions = Sent)]
     ReplaceKey { key: AccessKeyRecord, rights: Option<KeyRights>, expires_ms: Option<u64> },
     /// Needs format level 3.
     #[tag(96)]
+    #[effects(regions = Local)]
     SetMasterKeys(MasterKeysRecord),
     /// Needs format level 3. A record without rates removes the limit.
     #[tag(110)]
+    #[effects(regions = Local)]
     SetRateLimit(RateLimitRecord),
     /// Needs format level 3.
     #[tag(170)]
+    #[effects(regions = Sent)]
     ChangeMail(MailChange),
     #[tag(92)]
+    #[effects(regions = Local)]
     ChangeNamedKey { name: String, change: KeyChange },
     #[tag(93)]
+    #[effects(regions = Sent)]
     ChangePerson(PersonChange),
     #[tag(94)]
+    #[effects(regions = Sent)]
     Restore(RestoreCluster),
 }
 

@@ -8,18 +8,20 @@ use onggi_storage_engine::format::{Level, Record};
 
 use crate::apply::{Applier, Write};
 use crate::bucket::{ClearBucket, Counters, OwnerRecord};
+use crate::command::effects::{Quota, Regions};
 use crate::command::{Change, Command};
 use crate::id::{BlobId, BucketId, GroupId, NodeId, OwnerKey, RequestId, UploadId, UserId, VersionId};
-use crate::key::{self, BucketKey, BucketSpace, Key, OwnerTableKey, Referent};
+use crate::key::{self, BucketKey, BucketSpace, Key, OwnerTableKey, Referent, ReplicationKey};
 use crate::membership::groups::VoterSets;
 use crate::object::alias::VersionAlias;
 use crate::object::{Content, ReferenceRecord, VersionKind, VersionRecord};
 use crate::outcome::Outcome;
 use crate::owner_change::OwnerChange;
+use crate::region::accounts::concerns_accounts;
 use crate::system_change::SystemChange;
 use crate::tree::tree_check::TreeRecords;
 use crate::upload::{ManifestRecord, PartRecord, UploadRecord};
-use crate::view::{MemoryView, MetadataView, Overlay};
+use crate::view::{MemoryView, MetadataView, Overlay, record};
 
 pub(super) const GROUP: GroupId = GroupId(1);
 
@@ -89,6 +91,7 @@ impl TestGroup {
         for command in batch {
             let command = Command::decode(&command.encode()).unwrap();
             let applied = self.applier.apply(&overlay, &voters(), self.level, &command).unwrap();
+            check_effects(&overlay, &command.change, &applied.writes);
             for write in applied.writes {
                 match write {
                     Write::Put { key, value } => overlay.put(key, value),
@@ -167,6 +170,31 @@ impl TestGroup {
         let expected: BTreeMap<Referent, u64> =
             of_blobs.chain(of_inline.filter(|(_, count)| *count > 1)).chain(of_uploads).collect();
         assert_eq!(found.references, expected, "reference counts, and references in the records");
+    }
+}
+
+/// Checks what the definition of a command states against what it writes. `view` is the state before the command.
+fn check_effects(view: &dyn MetadataView, change: &Change, writes: &[Write]) {
+    let effects = match change {
+        Change::System(change) => change.effects(),
+        Change::Owner { change, .. } | Change::DatedOwner { change, .. } => change.effects(),
+        Change::Group { .. } => return,
+    };
+    for write in writes {
+        let (Write::Put { key, .. } | Write::Delete { key }) = write else { continue };
+        assert!(effects.regions != Regions::Local || !concerns_accounts(key), "{change:?} changes an account");
+        let Write::Put { value, .. } = write else { continue };
+        match key::parse(key).unwrap() {
+            Key::Bucket(_, BucketKey::Replication(ReplicationKey::Outbox { .. })) => {
+                assert_eq!(effects.regions, Regions::Sent, "{change:?} writes to an outbox");
+            }
+            Key::Owner(_, OwnerTableKey::Owner) if effects.quota == Quota::Free => {
+                let before: OwnerRecord = record(view, key).unwrap().unwrap_or_default();
+                let after = OwnerRecord::from_bytes(value).unwrap();
+                assert!(after.totals.bytes <= before.totals.bytes, "{change:?} adds bytes");
+            }
+            _ => {}
+        }
     }
 }
 

@@ -1,6 +1,8 @@
 //! Derives `Field` and `Record` (`onggi_metadata::field`), so that one declaration gives a type, its bytes and its sample.
 //! Invariant: fields are written in the order of their declaration. `format_test` notices when that changes.
 
+mod effects;
+
 use proc_macro2::{Span, TokenStream};
 use quote::{format_ident, quote};
 use syn::parse::ParseStream;
@@ -28,6 +30,15 @@ pub fn derive_field(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
 #[proc_macro_derive(Record, attributes(record, since))]
 pub fn derive_record(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
     expand(input, record)
+}
+
+/// Gives an enum of commands the methods `effects` and, if any is checked against a quota, `quota_mut`.
+///
+/// Each variant has `#[effects(regions = …, quota = …)]` (`onggi_metadata::command::effects`). What holds for all variants
+/// can stand at the enum instead.
+#[proc_macro_derive(Effects, attributes(effects))]
+pub fn derive_effects(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
+    syn::parse(input).and_then(|input| effects::derive(&input)).unwrap_or_else(Error::into_compile_error).into()
 }
 
 fn expand(

@@ -90,7 +90,7 @@ mod tests {
         let record = spaces(&group.records).unwrap().remove(0);
         assert!(!region::query::follows(&group.records, &record).unwrap());
         assert!(mail::query::recipient(&group.records, user).unwrap().is_none());
-        assert!(backup::is_backed_up(&SystemSpace.team_space(user)));
+        assert!(backup::is_backed_up(&SystemSpace.team_space(user)).unwrap());
         assert_eq!(people(&group.records).unwrap().len(), 1);
         assert_eq!(group.commit_system(SystemChange::DeleteUser { user }), Outcome::Done);
         assert!(!is_space(&group.records, user).unwrap());

@@ -61,6 +61,11 @@ impl<'a> Draft<'a> {
         &self.records
     }
 
+    /// The keys of the records that this command has written or deleted so far.
+    pub(crate) fn changed_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.records.changed_keys()
+    }
+
     /// Whether the rest of the work is left to another command. Counting items is not enough, because an object may
     /// have thousands of parts.
     pub(crate) fn is_full(&self) -> bool {

@@ -16,11 +16,11 @@ use crate::bucket::{ClearBucket, Counters};
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey, UploadId};
 use crate::key::{self, BucketKey, BucketSpace, Key, OwnerSpace, TreeKey};
-use crate::object::{self, Content, VersionKind, VersionRecord};
+use crate::object::{self, Content};
 use crate::outcome::Outcome;
-use crate::tree::{EntryKind, EntryRecord, RevisionRecord, SessionRecord, TrashRecord};
+use crate::tree::SessionRecord;
 use crate::view::KeyRange;
-use crate::{notification, upload};
+use crate::{contents, notification, upload};
 
 /// Limit of one command, whatever `limit` it has.
 const ROWS_MAX: u32 = 10_000;
@@ -90,16 +90,7 @@ fn first_rows(draft: &Draft<'_>, range: &KeyRange, limit: usize) -> Result<Vec<(
 
 /// Releases the bytes that the row references. Returns how many rows are deleted with it.
 fn release_row(draft: &mut Draft<'_>, space: BucketSpace, key: &[u8], value: &[u8]) -> Result<usize> {
-    let content = match key::parse(key)? {
-        Key::Bucket(_, BucketKey::Object { .. } | BucketKey::Version { .. }) => {
-            match VersionRecord::from_bytes(value)?.kind {
-                VersionKind::Object(object) => Some(object.content),
-                VersionKind::DeleteMarker => None,
-            }
-        }
-        Key::Bucket(_, BucketKey::Tree(TreeKey::Entry { .. })) => head_of(EntryRecord::from_bytes(value)?),
-        Key::Bucket(_, BucketKey::Tree(TreeKey::Trash { .. })) => head_of(TrashRecord::from_bytes(value)?.entry),
-        Key::Bucket(_, BucketKey::Tree(TreeKey::Revision { .. })) => Some(RevisionRecord::from_bytes(value)?.content),
+    match key::parse(key)? {
         Key::Bucket(_, BucketKey::Upload { upload, .. }) => return release_parts(draft, space, upload),
         Key::Bucket(_, BucketKey::Tree(TreeKey::Session(session))) => {
             // The parts of a finished session belong to the file.
@@ -108,18 +99,11 @@ fn release_row(draft: &mut Draft<'_>, space: BucketSpace, key: &[u8], value: &[u
                 Some(_) => Ok(1),
             };
         }
-        _ => None,
-    };
-    let Some(content) = content else { return Ok(1) };
+        _ => {}
+    }
+    let Some((content, _)) = contents::referenced_by(key, value)? else { return Ok(1) };
     object::references::release(draft, space.owner, &content)?;
     Ok(if matches!(content, Content::Parts { .. }) { ROWS_OF_PARTS } else { 1 })
-}
-
-fn head_of(entry: EntryRecord) -> Option<Content> {
-    match entry.kind {
-        EntryKind::File(file) => Some(file.head.content),
-        EntryKind::Folder(_) => None,
-    }
 }
 
 /// Deletes the parts of an upload in progress. Returns the number of rows, the upload's own one included.

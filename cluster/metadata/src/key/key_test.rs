@@ -236,8 +236,9 @@ fn every_row_of_the_table_has_a_sample_and_a_number_of_its_own() {
             Key::System(_) => bytes[..2].to_vec(),
         })
         .collect();
-    let of_buckets = BucketKey::ROWS + ReplicationKey::ROWS + TreeKey::ROWS;
-    assert_eq!(tables.len(), GroupKey::ROWS + OwnerTableKey::ROWS + of_buckets + SystemKey::ROWS);
+    assert_eq!(tables.len(), super::tables().count());
+    let of_samples: BTreeSet<&str> = samples().iter().map(|(_, key)| key.table().name).collect();
+    assert_eq!(of_samples, super::tables().map(|table| table.name).collect());
 }
 
 /// Disks have these bytes: lines may be added, but not changed.

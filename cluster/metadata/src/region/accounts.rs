@@ -10,8 +10,9 @@ use crate::account::{self, AccessKeyRecord, PasswordRecord, SetPassword, UserRec
 use crate::apply::{Decision, Draft};
 use crate::bucket::draft::BucketDraft;
 use crate::bucket::{Versioning, set_policy};
+use crate::command::effects;
 use crate::id::{OwnerKey, UserId};
-use crate::key::SystemSpace;
+use crate::key::{self, SystemSpace, table};
 use crate::lifecycle::{self, SetLifecycle};
 use crate::outcome::{Outcome, Refusal};
 use crate::region::{
@@ -20,24 +21,22 @@ use crate::region::{
 };
 use crate::system_change::SystemChange;
 
-/// Whether other regions may have to be told about the change. Changes of regions count, because they decide which
-/// users are this cluster's own.
-pub(crate) fn concerns_accounts(change: &SystemChange) -> bool {
-    matches!(
-        change,
-        SystemChange::CreateUser { .. }
-            | SystemChange::CreateSpace { .. }
-            | SystemChange::UpdateUser { .. }
-            | SystemChange::DeleteUser { .. }
-            | SystemChange::CreateAccessKey { .. }
-            | SystemChange::UpdateAccessKey { .. }
-            | SystemChange::DeleteAccessKey { .. }
-            | SystemChange::SetPassword(_)
-            | SystemChange::AdmitRegion { .. }
-            | SystemChange::AddRegion { .. }
-            | SystemChange::RemoveRegion { .. }
-            | SystemChange::AgreeAccounts { .. }
-    )
+/// Raises the revision of the accounts if other regions may have to be told what a command has written. Before level 4,
+/// only the commands that are announced, or that call `raise_revision` themselves, do so.
+pub(crate) fn note_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decision<()> {
+    let must_tell = match change.effects().regions {
+        effects::Regions::Announced => true,
+        effects::Regions::Received => false,
+        effects::Regions::Sent | effects::Regions::Local => {
+            draft.level >= Level(4) && draft.changed_keys().any(concerns_accounts)
+        }
+    };
+    if must_tell { raise_revision(draft) } else { Ok(()) }
+}
+
+/// Returns whether other regions get the record under this key with an account, or it decides what they get.
+pub(crate) fn concerns_accounts(key: &[u8]) -> bool {
+    key::parse(key).is_ok_and(|key| matches!(key.table().regions, table::Regions::Account | table::Regions::Decides))
 }
 
 pub(crate) fn raise_revision(draft: &mut Draft<'_>) -> Decision<()> {

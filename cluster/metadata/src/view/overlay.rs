@@ -33,6 +33,10 @@ impl<'a> Overlay<'a> {
         self.changed.len()
     }
 
+    pub(crate) fn changed_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.changed.keys().map(Vec::as_slice)
+    }
+
     /// The writes in key order; `None` deletes.
     pub fn into_changes(self) -> impl Iterator<Item = (Vec<u8>, Option<Bytes>)> {
         self.changed.into_iter()

@@ -1,0 +1,251 @@
+//! The tables of the groups that hold users' buckets and drives. `table` explains a row.
+//! Invariant: a number is never used for another kind of key, because disks keep the old records.
+
+use super::part::{Escaped, Inverted, Part, Referent};
+use super::table::{self, Table, keys};
+use super::{BucketSpace, GroupSpace, OwnerSpace, TreeSpace};
+use crate::id::{EntryId, GrantId, LinkId, UploadId, UserId, VersionId};
+use crate::object::alias::VersionAlias;
+use crate::replication::DestinationId;
+use crate::tree::twins::{OtherDriveId, SideEntry};
+use crate::view::KeyRange;
+
+keys! {
+    /// The records that a group keeps about itself.
+    GroupSpace => GroupKey {
+        /// How far the log is applied; written with every batch.
+        0x01 applied = Applied;
+            backup: Omitted, regions: Local, split: Anew, delete: NoOwner, quota: Free, bytes: None, key: None;
+        /// `DecisionsRecord`: the clock, and the number of requests that were decided.
+        0x02 decisions = Decisions;
+            backup: Omitted, regions: Local, split: Copied, delete: NoOwner, quota: Free, bytes: None, key: None;
+        /// `RequestRecord` of one slot of the ring.
+        0x03 request = Request { slot: u32 }, requests();
+            backup: Omitted, regions: Local, split: Copied, delete: NoOwner, quota: Free, bytes: None, key: None;
+        /// `RangeRecord`, if the group was split, or was created by a split.
+        0x04 range = Range;
+            backup: Omitted, regions: Local, split: Anew, delete: NoOwner, quota: Free, bytes: None, key: None;
+    }
+
+    /// Records about an owner as a whole.
+    OwnerSpace => OwnerTableKey {
+        /// `OwnerRecord`. It outlives the owner, so that no bucket number is used twice.
+        0x01 owner = Owner;
+            backup: Copied, regions: Local, split: Moves, delete: Kept, quota: Sum, bytes: None, key: None;
+        0x02 bucket_name = BucketName { name: String }, bucket_names(prefix: String);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        0x03 reference = Reference(Referent), references();
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        0x08 grant = Grant(GrantId), grants();
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// A folder in somebody else's drive that the owner of these records may have access to.
+        0x09 shared = Shared { by: UserId, folder: EntryId },
+            all_shared(),
+            /// The folders that one user shares.
+            shared_by(by: UserId);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `clock` is the group's when the event happened. Events are still delivered after their owner is deleted.
+        0x0B event = Event { target: Escaped, clock: u64 },
+            /// The events that wait for the target, oldest first.
+            events(target: Escaped);
+            backup: Copied, regions: Local, split: Moves, delete: Kept, quota: Free, bytes: None, key: None;
+        0x0C event_counts = EventCounts { target: String }, all_event_counts();
+            backup: Copied, regions: Local, split: Moves, delete: Kept, quota: Free, bytes: None, key: None;
+        /// `UsageRecord` of one slot of the ring.
+        0x0D usage = Usage { slot: u16 }, usages();
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `TotalRecord`, under the first key that a user has in a group. It is about the groups of this cluster.
+        0x0E total = Total;
+            backup: Omitted, regions: Local, split: Anew, delete: Deleted, quota: Sum, bytes: None, key: None;
+        /// `DeletedUsageRecord`, under the same key.
+        0x0F deleted_usage = DeletedUsage;
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+    }
+
+    BucketSpace => BucketKey {
+        0x10 bucket = Bucket;
+            backup: Copied, regions: Sent, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        0x11 counters = Counters;
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Sum, bytes: None, key: None;
+        /// `BucketPolicyRecord`: access for others than the owner.
+        0x12 policy = Policy;
+            backup: Copied, regions: Sent, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `LifecycleRecord`
+        0x13 lifecycle = Lifecycle;
+            backup: Copied, regions: Sent, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `NotificationRecord`
+        0x14 notifications = Notifications;
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// A mark: the bucket was dropped, and some of its rows are left.
+        0x15 dropped = Dropped;
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `LockCheckRecord`
+        0x16 lock_check = LockCheck;
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// The latest version of a key, if it is not a delete marker.
+        0x20 object = Object { key: String },
+            /// The objects whose key begins with `prefix`, in key order.
+            objects(prefix: String);
+            backup: Copied, regions: Sent, split: Moves, delete: Deleted, quota: Counted, bytes: Version, key: Sealed;
+        0x21 version = Version { key: Escaped, version: Inverted<VersionId> },
+            /// The versions of one key that are not in `object`, newest first.
+            versions_of(key: Escaped);
+            backup: Copied, regions: Sent, split: Moves, delete: Deleted, quota: Counted, bytes: Version, key: Sealed;
+        /// The id under which the null version of a key is in `version`; absent while it is in `object`.
+        0x22 null_version = NullVersion { key: String };
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// The id of the latest version, if that is a delete marker and newer versions were removed. A scan from the
+        /// newest end of `version` would pass the tombstones of all of them.
+        0x23 latest_marker = LatestMarker { key: String };
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// The id of the version that has this alias.
+        0x24 alias = Alias { key: Escaped, alias: VersionAlias };
+            backup: Copied, regions: Sent, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        0x30 upload = Upload { key: Escaped, upload: UploadId },
+            /// The uploads of one key, oldest first.
+            uploads_of(key: Escaped);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: Sealed;
+        0x31 part = Part { upload: UploadId, number: u16 }, parts_of(upload: UploadId);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Counted, bytes: Part, key: Sealed;
+        0x32 manifest = Manifest { upload: UploadId };
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        0x33 completed_upload = CompletedUpload { upload: UploadId }, completed_uploads();
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// A rename that was done under this token.
+        0x34 rename = Rename { token: String }, renames();
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        else Replication(ReplicationKey);
+        else Tree(TreeKey);
+    }
+
+    /// Replication of a bucket, such as its rules and its outbox.
+    BucketSpace => ReplicationKey {
+        0x50 replication = Rules;
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `clock` is the group's when the version was written, or its tags changed.
+        0x51 outbox_row = Outbox { destination: DestinationId, clock: u64 },
+            /// The rows of a destination, oldest first.
+            outbox(destination: DestinationId);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        0x52 dead_letter = DeadLetter { destination: DestinationId, clock: u64 },
+            dead_letters(destination: DestinationId);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        0x53 outbox_counts = Counts(DestinationId),
+            /// The counts of all destinations.
+            all_outbox_counts();
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        0x54 absent_version = AbsentVersion(VersionId), absent_versions();
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        0x55 resync = Resync(DestinationId);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `MirroredBucketRecord`
+        0x56 mirrored = MirroredBucket;
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+    }
+
+    /// The keys of a bucket that is a tree (docs/internals/file-tree.md).
+    TreeSpace => TreeKey {
+        0x40 tree = Tree;
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Sum, bytes: None, key: None;
+        /// The name of a folder ends in a slash, so that entries are in the order of S3 keys.
+        0x41 entry_named = Entry { parent: EntryId, name: String },
+            entries_of(parent: EntryId),
+            /// The entries of `parent` whose name, with the slash of a folder, begins with `prefix`.
+            entries_with(parent: EntryId, prefix: String);
+            backup: Copied, regions: Sent, split: Moves, delete: Deleted, quota: Counted, bytes: Entry, key: Sealed;
+        0x42 name = Name { parent: EntryId, folded: String };
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        0x43 place = Place(EntryId);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        0x44 revision = Revision { entry: EntryId, rev: Inverted<u64> },
+            revisions(),
+            /// The revisions of a file except its head, newest first.
+            revisions_of(entry: EntryId);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Counted, bytes: Revision, key: Sealed;
+        0x45 change = Change { seq: u64 }, changes();
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// A copy of each row of the feed that is about a file, from the oldest row of this table on. A tree that
+        /// was created at format level 3 has a row at seq 0.
+        0x64 file_change = FileChange { seq: u64 };
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        0x46 vacated = Vacated { parent: EntryId, folded: String };
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        0x47 trash = Trash { seq: Inverted<u64> },
+            /// The items of the trash, newest first.
+            trashed();
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Counted, bytes: Trash, key: Sealed;
+        0x48 session = Session(UploadId), sessions();
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Reserves, bytes: None, key: None;
+        0x49 session_part = SessionPart { session: UploadId, part: u16 }, session_parts(session: UploadId);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        0x4A link = Link(LinkId), links();
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: Sealed;
+        /// Where an entry was until the change `seq`.
+        0x4B stood = Stood { entry: EntryId, seq: u64 },
+            /// The former places of an entry, oldest first.
+            stood_of(entry: EntryId);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        0x4C moment = Moment { span: u64 }, moments();
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        0x4D brake = Brake;
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// The copy in progress that will be this folder.
+        0x4E copy = Copy(EntryId), copies();
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Reserves, bytes: None, key: None;
+        /// The reserve of a multipart upload that announced its size.
+        0x4F upload_reserve = UploadReserve(UploadId);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Reserves, bytes: None, key: None;
+
+        // Trees that also exist in another region.
+
+        /// `RegionDriveRecord`: how far this drive and the other one are synchronised.
+        0x58 region_drive = RegionDrive { other: OtherDriveId },
+            /// For the drives in all regions.
+            region_drives();
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        0x59 twin = Twin { entry: EntryId, other: OtherDriveId },
+            /// The twins of an entry in all other drives.
+            twins_of(entry: EntryId);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// The entry here whose twin is `there`.
+        0x5A twin_there = TwinThere { other: OtherDriveId, there: EntryId }, twins_there(other: OtherDriveId);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// Entries that come last are behind all others.
+        0x5B unsettled = Unsettled { other: OtherDriveId, is_last: bool, entry: SideEntry },
+            all_unsettled(other: OtherDriveId);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// A folder whose contents are to be compared.
+        0x5C comparison = Comparison { other: OtherDriveId, folder: SideEntry }, comparisons(other: OtherDriveId);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// The last mark that the other drive left here.
+        0x5D region_mark = RegionMark { other: OtherDriveId };
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+
+        /// A user who has access to a folder.
+        0x5E member = Member { folder: EntryId, user: UserId }, members_of(folder: EntryId);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `DavRecord`
+        0x5F dav = Dav(EntryId);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        0xA0 comment = Comment { file: EntryId, number: u64 },
+            /// The comments of a file, oldest first.
+            comments_of(file: EntryId);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `CommentTokenRecord`, one for each comment.
+        0xA1 comment_token = CommentToken { file: EntryId, author: UserId, token: [u8; 16] },
+            comment_tokens(file: EntryId, author: UserId);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `CommentCountRecord` of a file.
+        0xA2 comment_count = CommentCount(EntryId);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `CommentBytesRecord` of an author.
+        0xA3 comment_bytes = CommentBytes(UserId);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `PathBoundRecord` of a folder.
+        0x60 path_bound = PathBound(EntryId);
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `FeedTrimRecord`
+        0x61 feed_trim = FeedTrim;
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+    }
+}
