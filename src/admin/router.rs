@@ -150,6 +150,7 @@ impl AdminApi {
             .route(&path("/ldap"), get(ldap::show))
             .route(&path("/ldap/check"), post(ldap::check))
             .route(&path("/lost"), get(lost::list))
+            .route(&path("/lost/owners"), get(lost::owners))
             .route(&path("/lost/declare"), post(lost::declare))
             .route(&path("/master-key"), get(master_key::state).merge(post(master_key::begin)))
             .route(&path("/master-key/finish"), post(master_key::finish))

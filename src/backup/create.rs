@@ -1,5 +1,7 @@
-//! Makes a backup: for each user the packs of one state and the blobs that they reference, and then the accounts.
-//! Invariant: the accounts come last, because an object may be sealed under a version of a named key that is new.
+//! Makes a backup: for each user and team space the packs of one state and the blobs that they reference, and then the
+//! accounts.
+//! Invariant: the owners to copy are taken from the backup's own accounts, so that no kind of owner can be left out. The
+//! accounts come last, because an object may be sealed under a version of a named key that is new.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::atomic::Ordering;
@@ -12,7 +14,6 @@ use futures::{StreamExt, TryStreamExt, stream};
 use http::Method;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use onggi_admin::message::Users;
 use onggi_admin::message::backup::{BackupSource, PACK_HEAD_BYTES, PIECE_BYTES, blob_text};
 use onggi_base::observability::recent::unix_ms;
 use onggi_client::https::{Broken, Refused, whole};
@@ -23,7 +24,7 @@ use onggi_cluster::metadata::key::{self, BucketKey, Key};
 use onggi_cluster::metadata::object::Content;
 use parking_lot::Mutex;
 
-use crate::repository::{Damaged, FORMAT, Snapshot, UserPacks, blob_name, blobs_in, describe, pieces};
+use crate::repository::{Damaged, FORMAT, Owner, Snapshot, UserPacks, blob_name, blobs_in, describe, pieces};
 use crate::{JOBS, Job};
 
 /// A pass is repeated if a blob was freed before it was copied. Each one is shorter, since less is left.
@@ -107,38 +108,51 @@ impl Job<'_> {
                 }
             },
         }
-        for _ in 0..PASSES_MAX {
-            let mut users = Vec::new();
-            for user in self.admin.get::<Users>("/users").await?.users {
-                let packs = before.remove(&user.id).into_iter().flatten().collect();
-                let stored = Stored { packs, is_full, ..Stored::default() };
-                users
-                    .push(self.user(user.id, &user.name, stored).await.with_context(|| format!("user {}", user.name))?);
-            }
-            let accounts = self.packs("", &Mutex::new(Stored { is_full, ..Stored::default() })).await?;
-            let left: HashSet<u64> =
-                self.admin.get::<Users>("/users").await?.users.iter().map(|user| user.id).collect();
-            // The files of a user who was deleted meanwhile may have gone to one who was read before.
-            if users.iter().all(|user| left.contains(&user.id)) {
-                let format = FORMAT;
-                return Ok(Snapshot {
-                    format,
-                    time_ms,
-                    cluster,
-                    founded_ms,
-                    release,
-                    level,
-                    master_key_check,
-                    accounts,
-                    users,
-                });
-            }
-            before.extend(users.into_iter().filter(|user| user.lost.is_empty()).map(|user| (user.id, user.packs)));
-        }
-        Err(anyhow::anyhow!("users were deleted during each of {PASSES_MAX} attempts: try again later"))
+        let (accounts, users) = self.accounts_and_owners(before, is_full).await?;
+        Ok(Snapshot { format: FORMAT, time_ms, cluster, founded_ms, release, level, master_key_check, accounts, users })
     }
 
-    async fn user(&self, id: u64, name: &str, stored: Stored) -> Result<UserPacks> {
+    /// Copies the accounts, then their owners, and repeats that until the accounts have exactly the owners that were copied.
+    /// `known_packs` are those that the place already has, by owner.
+    async fn accounts_and_owners(
+        &self,
+        mut known_packs: HashMap<u64, Vec<String>>,
+        is_full: bool,
+    ) -> Result<(Vec<String>, Vec<UserPacks>)> {
+        let stored_accounts = Mutex::new(Stored { is_full, ..Stored::default() });
+        let mut copied: Vec<UserPacks> = Vec::new();
+        for pass in 0..=PASSES_MAX {
+            let is_last_pass = pass == PASSES_MAX;
+            let accounts = self.packs("", &stored_accounts).await?;
+            let mut owners = self.repository.owners(&accounts).await?;
+            // The files of an owner who was deleted meanwhile may have gone to one who was read before.
+            if copied.iter().any(|user| !owners.contains_key(&user.id)) {
+                if is_last_pass {
+                    break;
+                }
+                let whole = copied.drain(..).filter(|user| user.lost.is_empty());
+                known_packs.extend(whole.map(|user| (user.id, user.packs)));
+            }
+            for user in &copied {
+                owners.remove(&user.id);
+            }
+            if owners.is_empty() || is_last_pass {
+                // Owners keep being created. Those of the last pass are backed up as they began: with nothing.
+                for (id, Owner { name, is_space }) in owners {
+                    copied.push(UserPacks { id, name, is_space, packs: Vec::new(), lost: Vec::new() });
+                }
+                return Ok((accounts, copied));
+            }
+            for (id, owner) in owners {
+                let packs = known_packs.remove(&id).into_iter().flatten().collect();
+                let stored = Stored { packs, is_full, ..Stored::default() };
+                copied.push(self.user(id, &owner, stored).await.with_context(|| format!("user {}", owner.name))?);
+            }
+        }
+        Err(anyhow::anyhow!("users were still being deleted after {PASSES_MAX} attempts: try again later"))
+    }
+
+    async fn user(&self, id: u64, owner: &Owner, stored: Stored) -> Result<UserPacks> {
         let (is_full, stored) = (stored.is_full, Mutex::new(stored));
         let (mut copied, mut unreadable) = (HashSet::new(), HashSet::new());
         for _ in 0..PASSES_MAX {
@@ -154,8 +168,9 @@ impl Job<'_> {
             let failed = self.copy_blobs(&blobs, is_full).await?;
             // A blob that is still referenced after it could not be read was not freed.
             if failed.is_subset(&unreadable) {
-                self.tell_lost(name, &packs, &failed).await?;
-                return Ok(UserPacks { id, name: name.to_owned(), packs, lost: failed.into_iter().collect() });
+                self.tell_lost(&owner.name, &packs, &failed).await?;
+                let lost = failed.into_iter().collect();
+                return Ok(UserPacks { id, name: owner.name.clone(), is_space: owner.is_space, packs, lost });
             }
             copied.extend(blobs.into_keys().filter(|name| !failed.contains(name)));
             unreadable = failed;

@@ -124,8 +124,11 @@ async fn list(repository: &Repository, json: bool) -> Result<()> {
     for name in repository.names().await? {
         let Snapshot { cluster, release, users, .. } = repository.snapshot(&name).await?;
         let lost: usize = users.iter().map(|user| user.lost.len()).sum();
-        backups
-            .push(json!({ "name": name, "cluster": cluster, "release": release, "users": users.len(), "lost": lost }));
+        let spaces = users.iter().filter(|user| user.is_space).count();
+        let users = users.len() - spaces;
+        backups.push(
+            json!({ "name": name, "cluster": cluster, "release": release, "users": users, "spaces": spaces, "lost": lost }),
+        );
     }
     if json {
         return output::print_json(&json!({ "backups": backups }));
@@ -133,11 +136,14 @@ async fn list(repository: &Repository, json: bool) -> Result<()> {
     ensure!(!backups.is_empty(), "there is no complete backup in this place");
     let cell = |value: &serde_json::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let row = |backup: &serde_json::Value| {
-        ["name", "cluster", "release", "users", "lost"].map(|key| cell(&backup[key])).into()
+        ["name", "cluster", "release", "users", "lost", "spaces"].map(|key| cell(&backup[key])).into()
     };
     print!(
         "{}",
-        output::table(&["NAME", "CLUSTER", "RELEASE", "USERS", "LOST"], &backups.iter().map(row).collect::<Vec<_>>())
+        output::table(
+            &["NAME", "CLUSTER", "RELEASE", "USERS", "LOST", "SPACES"],
+            &backups.iter().map(row).collect::<Vec<_>>()
+        )
     );
     Ok(())
 }
@@ -169,6 +175,20 @@ async fn check(repository: &Repository, snapshot: &Snapshot, report: &Report) ->
                 });
             verify.await?;
         }
+    }
+    match report_missing_spaces(repository, snapshot, report).await {
+        // The damaged accounts were reported above.
+        Err(error) if error.is::<Damaged>() => Ok(()),
+        reported => reported,
+    }
+}
+
+async fn report_missing_spaces(repository: &Repository, snapshot: &Snapshot, report: &Report) -> Result<()> {
+    for space in repository.missing_spaces(snapshot).await? {
+        report.problem(format!(
+            "{space}: the files and members of this team space are not in the backup, because the release that made it \
+             left spaces out: make a new backup while the cluster still has them"
+        ));
     }
     Ok(())
 }

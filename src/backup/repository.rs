@@ -2,7 +2,7 @@
 //! Owns: their paths and checksums, the lock, and deleting what no backup needs.
 //! Invariant: a snapshot is written after everything that it names, and deleted before it.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -13,8 +13,9 @@ use onggi_base::observability::logging::machine;
 use onggi_base::observability::recent::unix_ms;
 use onggi_client::output;
 use onggi_cluster::backup::{LEVEL, ReferencedBlob};
-use onggi_cluster::metadata::backup::Pack;
-use onggi_cluster::metadata::key::{self, BucketKey, Key, TreeKey};
+use onggi_cluster::metadata::account::UserRecord;
+use onggi_cluster::metadata::backup::{Pack, StoredRow};
+use onggi_cluster::metadata::key::{self, BucketKey, Key, SystemKey, TreeKey};
 use onggi_storage_engine::env::spawn_blocking;
 use onggi_storage_engine::format::Record;
 use rustix::process::{Pid, test_kill_process};
@@ -46,6 +47,7 @@ pub struct Snapshot {
     pub master_key_check: String,
     /// Names of packs, in hex.
     pub accounts: Vec<String>,
+    /// Every user and team space that the accounts have.
     pub users: Vec<UserPacks>,
 }
 
@@ -53,9 +55,18 @@ pub struct Snapshot {
 pub struct UserPacks {
     pub id: u64,
     pub name: String,
+    #[serde(default)]
+    pub is_space: bool,
     pub packs: Vec<String>,
     /// Blobs that the cluster could not read.
     pub lost: Vec<String>,
+}
+
+/// A user or a team space.
+#[derive(Debug, Default)]
+pub struct Owner {
+    pub name: String,
+    pub is_space: bool,
 }
 
 impl Snapshot {
@@ -158,8 +169,34 @@ impl Repository {
         blobs_in(&self.get(path(RECORDS, pack)).await?)
     }
 
-    pub async fn rows_of(&self, pack: &str) -> Result<Vec<onggi_cluster::metadata::backup::StoredRow>> {
+    pub async fn rows_of(&self, pack: &str) -> Result<Vec<StoredRow>> {
         Ok(Pack::from_bytes(&self.get(path(RECORDS, pack)).await?)?.rows)
+    }
+
+    /// Returns the owners that the packs of the accounts have, by their numbers.
+    pub async fn owners(&self, accounts: &[String]) -> Result<BTreeMap<u64, Owner>> {
+        let mut owners: BTreeMap<u64, Owner> = BTreeMap::new();
+        for pack in accounts {
+            for row in self.rows_of(pack).await? {
+                match key::parse(&row.key)? {
+                    Key::System(SystemKey::User(user)) => {
+                        owners.entry(user.0).or_default().name = UserRecord::from_bytes(&row.value)?.name;
+                    }
+                    Key::System(SystemKey::TeamSpace(space)) => owners.entry(space.0).or_default().is_space = true,
+                    _ => {}
+                }
+            }
+        }
+        Ok(owners)
+    }
+
+    /// Returns the names of the team spaces that a backup has no records of. Releases up to format level 3 copied none.
+    pub async fn missing_spaces(&self, snapshot: &Snapshot) -> Result<Vec<String>> {
+        let mut owners = self.owners(&snapshot.accounts).await?;
+        for user in &snapshot.users {
+            owners.remove(&user.id);
+        }
+        Ok(owners.into_values().filter(|owner| owner.is_space).map(|owner| owner.name).collect())
     }
 
     pub async fn has_piece(&self, layout: &ReferencedBlob, piece: u64) -> Result<bool> {

@@ -18,7 +18,7 @@ use onggi_cluster::backup::ReferencedBlob;
 use onggi_services::BoxError;
 
 use crate::repository::{Damaged, Snapshot, UserPacks, blob_name, describe, name_of, pieces};
-use crate::{JOBS, Job};
+use crate::{JOBS, Job, report_missing_spaces};
 
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Options {
@@ -55,6 +55,7 @@ impl Job<'_> {
                 );
             }
         }
+        report_missing_spaces(&self.repository, snapshot, self.report).await?;
         let base = format!("/restores/{}", snapshot.time_ms);
         let begun: RestoreBegun = serde_json::from_slice(&self.call(Method::PUT, &base, Bytes::new()).await?)?;
         for user in snapshot.users.iter().filter(|_| !begun.has_accounts) {

@@ -43,7 +43,7 @@ pub async fn run(client: &AdminClient, command: LostCommand, json: bool) -> Resu
 
 async fn list(client: &AdminClient, json: bool) -> Result<()> {
     let (mut lost, mut unchecked) = (Vec::new(), Vec::new());
-    for user in client.get::<Users>("/users").await?.users {
+    for user in client.get::<Users>("/lost/owners").await?.users {
         // The group of one user may be without a majority.
         if let Err(error) = of_user(client, user.id, &mut lost).await.with_context(|| format!("user {}", user.name)) {
             eprintln!("{error:#}");

@@ -287,3 +287,38 @@ def test_data_of_the_first_release_is_backed_up_and_restored(tmp_path):
         new = successor(stack, tmp_path / "new", old)
         backup(new, "restore", tmp_path / "backups")
         assert look(moved(old.endpoint, new)) == json.loads((RELEASES / "0d1ef5e/found.json").read_text())
+
+
+def test_a_team_space_comes_back_with_its_files_and_members(tmp_path):
+    place = tmp_path / "backups"
+    with ExitStack() as stack:
+        old = start(stack, tmp_path / "old")
+        for command in ("user create ann", "team create sales", "team add sales ann", "space create market", "space add market sales --team"):
+            admin(old, *command.split())
+        keys = endpoint_of(BINARY, old, "ann")
+        for size in (100, MIB):
+            keys.boto3().put_object(Bucket="market--drive", Key="plans/budget", Body=payload(size))
+        backup(old, "create", place)
+        backup(old, "check", place)
+        listed = backup(old, "list", place)["backups"][0]
+        assert (listed["users"], listed["spaces"]) == (2, 1)
+
+        new = successor(stack, tmp_path / "new", old)
+        backup(new, "restore", place)
+        assert admin(new, "space", "list", "market") == admin(old, "space", "list", "market")
+        assert look(moved(keys, new))["market--drive"] == look(keys.boto3())["market--drive"]
+
+
+def test_a_backup_of_a_release_that_left_out_spaces_says_so_and_restores_the_rest(tmp_path):
+    """Ann had a bucket, and managed the space `market`, which had a file."""
+    recorded = json.loads((RELEASES / "b2f29ef3/backup/found.json").read_text())
+    with tarfile.open(RELEASES / "b2f29ef3/backup/backup.tar.xz") as packed:
+        packed.extractall(tmp_path, filter="data")
+    with ExitStack() as stack:
+        new = start(stack, tmp_path / "new", master_key=recorded["master_key"])
+        for command in ("check", "restore"):
+            assert "market: the files and members of this team space are not in the backup" in refusal(new, command, tmp_path / "backup")
+        s3 = replace(new.endpoint, **recorded["key"]).boto3()
+        assert look(s3) == recorded["found"]
+        admin(new, "space", "add", "market", "ann")
+        s3.put_object(Bucket="market--drive", Key="new", Body=b"The space can be used again.")

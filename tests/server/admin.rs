@@ -188,6 +188,7 @@ const ROUTES: &[(Method, &str)] = &[
     (Method::GET, "/ldap"),
     (Method::POST, "/ldap/check"),
     (Method::GET, "/lost"),
+    (Method::GET, "/lost/owners"),
     (Method::POST, "/lost/declare"),
     (Method::POST, "/clock/confirm"),
     (Method::GET, "/status"),

@@ -9,6 +9,7 @@ use serde::Deserialize;
 
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
+use crate::message::Users;
 use crate::message::backup::{blob_text, parse_blob};
 use crate::message::lost::{DeclareLost, LostItem, LostPage};
 use crate::operations::wire;
@@ -18,6 +19,12 @@ use crate::operations::wire;
 pub struct Page {
     user: u64,
     from: Option<String>,
+}
+
+/// Returns everybody who can own data: all users, and all team spaces.
+pub async fn owners(State(api): State<AdminApi>) -> Result<Json<Users>> {
+    let records = api.services.identity.users().await?;
+    Ok(Json(Users { users: records.into_iter().map(wire::user).collect() }))
 }
 
 pub async fn list(State(api): State<AdminApi>, Query(page): Query<Page>) -> Result<Json<LostPage>> {
