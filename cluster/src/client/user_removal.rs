@@ -2,6 +2,8 @@
 //! Owns: the order of the steps. After a crash at any step, repeating the removal continues from there.
 //! Invariant: the user is disabled first, and no bucket is dropped while another one has to stay.
 
+use onggi_storage_engine::format::Level;
+
 use crate::client::bucket_steps::in_own_task;
 use crate::client::user_keys::ListBuckets;
 use crate::client::{MetadataClient, Route};
@@ -14,6 +16,7 @@ use crate::metadata::names::DRIVE_SUFFIX;
 use crate::metadata::outcome::{Outcome, Refusal};
 use crate::metadata::owner_change::OwnerChange;
 use crate::metadata::system_change::SystemChange;
+use crate::metadata::tree::query::shared_folder;
 use crate::metadata::view::MetadataView;
 
 /// Maximum number of passes over the user's buckets. Each one finds those that unfinished requests created in the
@@ -79,7 +82,7 @@ impl MetadataClient {
 
     async fn finish_removal(&self, user: UserId) -> Result<Removal> {
         // Without the user, nothing would find the keys of spread buckets.
-        if self.keys_of(user).await?.last != user.owner_key() {
+        if self.level() >= Level(3) || self.keys_of(user).await?.last != user.owner_key() {
             for owner in self.read_keys(user, |_, owner| Ok(owner)).await? {
                 self.commit(Change::Owner { owner, change: OwnerChange::ForgetUsage }).await?;
             }
@@ -89,10 +92,14 @@ impl MetadataClient {
             Outcome::Refused(refusal) => return Ok(refused(refusal)),
             outcome => return Err(unexpected(&outcome)),
         }
-        // The grants are not valid without the user, but nothing else would delete them.
+        // Grants and notes of shared folders mean nothing without the user, but nothing else would delete them.
         let owner = user.owner_key();
         for grant in self.read(Route::Owner(owner), move |view| account::query::grants(view, owner)).await? {
             let change = OwnerChange::RevokeGrant { grant: grant.grant };
+            self.commit(Change::Owner { owner, change }).await?;
+        }
+        for note in self.read(Route::Owner(owner), move |view| shared_folder::shared(view, owner)).await? {
+            let change = OwnerChange::ForgetShared { by: note.by, folder: note.folder, noted_ms: note.noted_ms };
             self.commit(Change::Owner { owner, change }).await?;
         }
         Ok(Removal::Done)
