@@ -64,6 +64,8 @@ fn row(outbox: &Outbox) -> Vec<String> {
             let most = outbox.versions_behind_max;
             format!("sending {}", progress::bar(most.saturating_sub(outbox.versions_behind), most))
         }
+        None if outbox.dead_letters > 0 => "versions have failed".into(),
+        None if !outbox.unverified.is_empty() => format!("sent, not verified: {}", outbox.unverified),
         None => "in sync".into(),
     };
     vec![

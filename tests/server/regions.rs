@@ -4,6 +4,7 @@ mod buckets;
 mod drives;
 mod mirror;
 mod pause;
+mod rollback;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

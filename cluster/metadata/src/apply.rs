@@ -420,6 +420,7 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
         OwnerChange::SetReplicaAlias { bucket, key, version, alias } => {
             object::alias::set_replica_alias(draft, owner, *bucket, key, (*version, *alias))
         }
+        OwnerChange::ChangeMarks { bucket, change } => replication::apply::change_marks(draft, owner, *bucket, change),
         OwnerChange::SettleOutbox(settle) => replication::apply::settle(draft, owner, settle),
         OwnerChange::RefillOutbox { bucket, refill } => replication::apply::refill(draft, owner, *bucket, refill),
         OwnerChange::MirrorBucket(change) => region::accounts::mirror_bucket(draft, owner, change),

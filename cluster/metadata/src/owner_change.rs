@@ -16,6 +16,7 @@ use crate::object::import::Origin;
 use crate::object::lock::{ObjectLock, Retention};
 use crate::object::{ChecksumAlgorithm, ChecksumType, ObjectHeaders, Pairs, VersionOptions};
 use crate::region::MirrorBucket;
+use crate::replication::marks::MarkChange;
 use crate::replication::{PutReplica, RefillOutbox, SetReplicaTags, SetReplication, SettleOutbox};
 use crate::tree::Author;
 use crate::tree::command::{Below, TreeChange};
@@ -253,6 +254,10 @@ pub enum OwnerChange {
     #[tag(33)]
     #[effects(regions = Sent, quota = Free)]
     RefillOutbox { bucket: BucketId, refill: RefillOutbox },
+    /// From level 4 on.
+    #[tag(190)]
+    #[effects(regions = Local, quota = Free)]
+    ChangeMarks { bucket: BucketId, change: MarkChange },
     #[tag(35)]
     #[effects(regions = Received, quota = Free)]
     MirrorBucket(MirrorBucket),

@@ -1,6 +1,7 @@
 //! Records of replication: which versions other places should have, and which they lack (docs/internals/regions.md).
 
 pub(crate) mod apply;
+pub mod marks;
 pub mod query;
 pub mod source;
 
@@ -12,6 +13,7 @@ use crate::id::{BucketId, UploadId, VersionId};
 use crate::named_key::SealedKey;
 use crate::object::command::NewContent;
 use crate::object::{Checksum, ETag, ObjectHeaders, Pairs};
+use crate::replication::marks::ClockRange;
 use crate::upload::PartReference;
 
 // Replication: rules, the outbox, and versions from other regions.
@@ -192,7 +194,7 @@ pub enum Absence {
 }
 
 /// The progress of adding versions from before the rules to the outbox, in the order of their keys.
-#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[derive(Clone, Debug, PartialEq, Record)]
 #[record("resync record")]
 pub struct ResyncRecord {
     pub begun_ms: u64,
@@ -201,6 +203,9 @@ pub struct ResyncRecord {
     /// Where to continue: after this version of this key.
     pub after: Option<(String, Option<VersionId>)>,
     pub versions: u64,
+    /// Set for the repair after a rollback, which sends only these versions.
+    #[since(level = 4)]
+    pub repair: Option<ClockRange>,
 }
 
 /// Changed tags of a version.

@@ -26,8 +26,8 @@ const PAGE: usize = 1_000;
 /// Cheap to clone.
 #[derive(Clone)]
 pub struct RegionComparison {
-    metadata: MetadataClient,
-    link: Arc<dyn RegionLink>,
+    pub(crate) metadata: MetadataClient,
+    pub(crate) link: Arc<dyn RegionLink>,
 }
 
 /// The bucket to compare, and the destination to compare it with.

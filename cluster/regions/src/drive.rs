@@ -32,7 +32,7 @@ use crate::message::{DriveChange, DriveChanged, DriveQuery, DriveSnapshot, Drive
 
 pub use remote::DriveReceiver;
 pub use status::{DriveInRegion, drive_in_regions, followed};
-pub use sync_job::DriveSyncJob;
+pub use sync_job::{DriveSyncJob, sequences_there};
 
 pub trait DriveAccess: Send + Sync {
     fn query(&self, query: DriveQuery) -> BoxFuture<'_, Result<DriveSnapshot>>;

@@ -6,11 +6,13 @@ mod comparison;
 mod drive;
 mod introduction;
 mod link;
+mod marks;
 mod message;
 mod mirror;
 mod receiver;
 mod sender;
 mod tls;
+mod verification;
 
 pub use comparison::{Compared, ComparisonPage, NamedVersion, RegionComparison};
 pub use drive::{DriveInRegion, DriveSyncJob, NameRules, drive_in_regions, followed};
@@ -23,6 +25,7 @@ pub use mirror::{MirrorSender, SentPolicy, TranslatePolicy};
 pub use receiver::RegionReceiver;
 pub use sender::{Lag, RegionSender};
 pub use tls::{RegionCaller, RegionTls};
+pub use verification::{Verdict, Verdicts};
 
 #[cfg(test)]
 mod region_test;

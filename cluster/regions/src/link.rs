@@ -158,6 +158,10 @@ region_methods! {
         PutUsers "put-users";
         /// Gives a bucket the settings of one here.
         MatchBucket "match-bucket";
+        /// Reads the marks that buckets have left, to find out whether either side was rolled back.
+        ReadMarks "read-marks";
+        /// Replaces the mark of a bucket, after versions were delivered.
+        LeaveMark "leave-mark";
     }
     of drives {
         /// Lists users who have a drive, and its sequence number.
@@ -208,12 +212,16 @@ const LARGE_MAX: usize = 32;
 /// its rate limit lets it pass.
 const READS_MAX: usize = 32;
 
+/// Destinations whose marks are checked at once. With more buckets, each is checked less often.
+const CHECKS_MAX: usize = 2;
+
 pub struct CallPermits {
     pub turns: Semaphore,
     pub large: Semaphore,
     pub batches: Semaphore,
     pub pieces: Semaphore,
     pub reads: Semaphore,
+    pub checks: Semaphore,
 }
 
 /// Cheap to clone.
@@ -232,6 +240,7 @@ impl RegionPermits {
                 batches: Semaphore::new(BATCHES_MAX),
                 pieces: Semaphore::new(PIECES_MAX),
                 reads: Semaphore::new(READS_MAX),
+                checks: Semaphore::new(CHECKS_MAX),
             })
         };
         regions.entry(region.to_owned()).or_insert_with(new).clone()

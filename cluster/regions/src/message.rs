@@ -1,6 +1,7 @@
 //! Messages between regions, in versioned bytes that different releases can exchange.
 
 mod drive;
+pub mod marks;
 
 use std::fmt;
 

@@ -33,6 +33,7 @@ use onggi_storage_engine::format::{Level, Record};
 use crate::comparison::{NamedVersion, standing};
 use crate::drive::{DriveReceiver, NameRules};
 use crate::link::{RegionAnswers, RegionCall, RegionLink, RegionMethod};
+use crate::marks::MarkReceiver;
 use crate::message::{
     CompareUsers, CompareVersions, ComparedVersions, FindVersions, FinishVersion, MatchBucket, OfferVersion,
     PieceStored, PutPiece, PutUsers, PutVersions, SentVersion, Target, VersionOffered, VersionsFound, VersionsPut,
@@ -48,6 +49,7 @@ const PIECES_MAX: usize = 10_000;
 #[derive(Clone)]
 pub struct RegionReceiver {
     versions: VersionReceiver,
+    marks: MarkReceiver,
     mirror: MirrorReceiver,
     drives: DriveReceiver,
 }
@@ -106,7 +108,9 @@ impl RegionReceiver {
     ) -> Self {
         let mirror = MirrorReceiver::new(metadata.clone(), secrets, translate_policy);
         let drives = DriveReceiver::new(metadata.clone(), data.clone(), names);
-        Self { versions: VersionReceiver { metadata, data, keys, protection: Protection::OfBucket }, mirror, drives }
+        let marks = MarkReceiver { metadata: metadata.clone() };
+        let versions = VersionReceiver { metadata, data, keys, protection: Protection::OfBucket };
+        Self { versions, marks, mirror, drives }
     }
 
     /// `NotFound` and `Conflict`: the target accepts nothing until somebody changes that here.
@@ -126,6 +130,8 @@ impl RegionReceiver {
                 self.mirror.match_bucket(region, MatchBucket::from_bytes(&head)?).await?;
                 Bytes::new()
             }
+            RegionMethod::ReadMarks => self.marks.read(region, Record::from_bytes(&head)?).await?.to_bytes(),
+            RegionMethod::LeaveMark => self.marks.leave(region, Record::from_bytes(&head)?).await?.to_bytes(),
             RegionMethod::ListDrives => self.drives.list(region, Record::from_bytes(&head)?).await?.to_bytes(),
             RegionMethod::LookAtDrive => self.drives.query(region, Record::from_bytes(&head)?).await?.to_bytes(),
             RegionMethod::MarkDrive => self.drives.mark(region, Record::from_bytes(&head)?).await?.to_bytes(),

@@ -1,6 +1,7 @@
 //! Two clusters in one process, and a link between them that is cut, loses answers, and interrupts bodies.
 
 mod imported;
+mod rollback;
 mod turns;
 mod what_comes;
 

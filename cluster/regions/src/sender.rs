@@ -10,11 +10,12 @@
 //! A large version is an upload at the destination, in its own parts or in pieces of 16 MiB, and pieces that have
 //! arrived are not sent again. Each piece is verified when it is read and when it arrives; the MD5 of the whole is
 //! taken from the source. A node there stores the bytes and proposes `PutReplica`. If the ID exists, at most its tags
-//! change. The sender then deletes the rows and sets the replication status of the version.
+//! change. The sender then leaves a mark (`marker`), deletes the rows and sets the replication status of the version.
 
 mod bucket_list;
 mod bucket_state;
 mod delivery;
+mod marker;
 mod recipient;
 mod rows;
 mod tasks;
@@ -38,6 +39,7 @@ use tokio_util::sync::CancellationToken;
 use crate::link::{RegionLink, RegionPermits};
 use crate::sender::bucket_list::{BucketList, BucketSettings};
 use crate::sender::bucket_state::{Lags, Outbox};
+use crate::sender::marker::MarkQueues;
 use crate::sender::recipient::Backoff;
 use crate::sender::tasks::{SenderTask, SenderTasks};
 
@@ -58,6 +60,7 @@ pub struct RegionSender {
     backoff: Backoff,
     settings: BucketSettings,
     lags: Lags,
+    marks: MarkQueues,
     permits: RegionPermits,
     tasks: SenderTasks,
     looks: Arc<Semaphore>,
@@ -79,6 +82,7 @@ impl RegionSender {
             backoff: Backoff::default(),
             settings: BucketSettings::default(),
             lags: Lags::default(),
+            marks: MarkQueues::default(),
             permits: RegionPermits::default(),
             tasks: SenderTasks::default(),
             looks: Arc::new(Semaphore::new(LOOKS_AT_ONCE_MAX)),
@@ -112,6 +116,7 @@ impl RegionSender {
     /// Checks these buckets, and stops all work for other ones, which other nodes are responsible for.
     fn look_after(&self, buckets: &HashSet<Bucket>) {
         self.lags.keep_only(buckets);
+        self.marks.keep_only(buckets);
         self.settings.keep_only(buckets);
         self.tasks.end(|task| !buckets.contains(&task.bucket()));
         for bucket in buckets {

@@ -129,6 +129,9 @@ pub struct Outbox {
     pub lag_seconds: u64,
     /// Why the destination refuses objects. Empty: it accepts them.
     pub refusal: String,
+    /// Why the destination is not known to be up to date, although nothing waits for it. Otherwise empty.
+    #[serde(default)]
+    pub unverified: String,
     /// Progress of sending versions older than the rules. Null: no resync is running.
     pub resync: Option<Resync>,
     pub dead_letters: u64,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use onggi_cluster::id::VersionId;
 use onggi_cluster::metadata::object::alias::{VersionAlias, id_text};
 use onggi_cluster::metadata::replication::{DeadLetterRecord, Destination};
-use onggi_regions::{DriveInRegion, NamedVersion};
+use onggi_regions::{DriveInRegion, NamedVersion, Verdict, Verdicts};
 use onggi_services::replication::outbox::OutboxStatus;
 use onggi_services::{BucketName, Error};
 
@@ -19,9 +19,14 @@ use crate::message::{
 use crate::operations::wire;
 
 pub async fn list_outboxes(State(api): State<AdminApi>) -> Result<Json<Outboxes>> {
+    let mut of_drives = api.services.outboxes.drives().await?;
+    let (verdicts, ()) =
+        futures::join!(api.comparison.verify_destinations(), api.comparison.verify_drives(&mut of_drives));
+    let verdicts = verdicts.map_err(Error::from)?;
+    // The outboxes are read last, so that they show a repair which has made the marks agree again.
     let statuses = api.services.outboxes.status().await?;
-    let drives = drives(api.services.outboxes.drives().await?);
-    Ok(Json(Outboxes { outboxes: statuses.into_iter().map(outbox).collect(), drives }))
+    let outboxes = statuses.into_iter().map(|status| outbox(status, &verdicts)).collect();
+    Ok(Json(Outboxes { outboxes, drives: drives(of_drives) }))
 }
 
 fn drives(statuses: Vec<(String, DriveInRegion)>) -> RegionDrives {
@@ -34,14 +39,32 @@ fn drives(statuses: Vec<(String, DriveInRegion)>) -> RegionDrives {
     RegionDrives { in_step: in_step.len() as u64, behind: behind.collect() }
 }
 
-fn outbox(status: OutboxStatus) -> Outbox {
+/// Returns why a destination that lacks no row of the outbox may still lack versions.
+fn doubt(verdict: Option<&Verdict>) -> String {
+    match verdict {
+        Some(Verdict::Intact) => String::new(),
+        Some(Verdict::DestinationRolledBack) => "the destination was rolled back or deleted".to_owned(),
+        Some(Verdict::SourceRolledBack) => "this cluster was rolled back".to_owned(),
+        Some(Verdict::Unknown(reason)) => reason.clone(),
+        None => "the last versions have just arrived".to_owned(),
+    }
+}
+
+fn outbox(mut status: OutboxStatus, verdicts: &Verdicts) -> Outbox {
+    let (user, bucket, rule) = status.numbers;
+    let verdict = verdicts.get(&((user, bucket), status.destination.clone()));
+    let is_waiting = status.counts.rows > 0 || status.resync.is_some();
+    let unverified = if is_waiting || status.destination.region.is_empty() { String::new() } else { doubt(verdict) };
+    if !is_waiting && verdict == Some(&Verdict::DestinationRolledBack) {
+        // Programs that do not know `unverified` must not take the destination for up to date either.
+        status.counts.refusal.clone_from(&unverified);
+    }
     let versions = status.versions;
     let resync = status.resync.map(|resync| Resync {
         begun_ms: resync.begun_ms,
         versions_seen: resync.versions,
         versions: versions.max(resync.versions),
     });
-    let (user, bucket, rule) = status.numbers;
     Outbox {
         owner: status.owner,
         bucket: status.bucket,
@@ -55,6 +78,7 @@ fn outbox(status: OutboxStatus) -> Outbox {
         bytes_behind: status.counts.bytes,
         lag_seconds: status.lag_ms.div_ceil(1000),
         refusal: status.counts.refusal,
+        unverified,
         resync,
         dead_letters: status.counts.dead_letters,
         letters: status.dead_letters.into_iter().map(letter).collect(),

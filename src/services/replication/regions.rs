@@ -8,7 +8,9 @@ use onggi_cluster::membership::{Membership, RegionInvitation};
 use onggi_cluster::metadata::account;
 use onggi_cluster::metadata::membership::{self, NodeRecord, NodeState};
 use onggi_cluster::metadata::outcome::Refusal;
-use onggi_cluster::metadata::region::{self, NewRegion, RegionAccountsRecord, RegionRecord, RegionUpdate};
+use onggi_cluster::metadata::region::{
+    self, AccountsReport, NewRegion, RegionAccountsRecord, RegionRecord, RegionUpdate,
+};
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::peer::authority::PeerCredentials;
 
@@ -84,7 +86,9 @@ impl RegionService {
         let read = self.metadata.read_system(move |view| {
             let revision = region::query::accounts_revision(view)?;
             let record = region::query::region_accounts(view, &name)?;
-            Ok(record.map(|record| RegionAccounts { is_in_step: record.report.told == revision, record }))
+            // A region that does not answer may come back in an earlier state.
+            let is_in_step = |report: &AccountsReport| report.told == revision && report.refusal.is_empty();
+            Ok(record.map(|record| RegionAccounts { is_in_step: is_in_step(&record.report), record }))
         });
         read.await
     }

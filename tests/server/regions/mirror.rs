@@ -29,7 +29,7 @@ pub(super) fn introduce(here: &Node, there: &Node) {
 }
 
 /// Creates a user, and returns an access key with its secret.
-fn user_with_key(node: &Node, name: &str) -> (String, String) {
+pub(super) fn user_with_key(node: &Node, name: &str) -> (String, String) {
     create_user(node, name);
     let key = node.admin_json(&["key", "create", name]);
     let text = |name: &str| key[name].as_str().unwrap().to_owned();

@@ -19,6 +19,7 @@ use crate::object::lock::ObjectLock;
 use crate::object::query::{self, ListVersions};
 use crate::object::{Content, VersionOptions};
 use crate::region::MirrorBucket;
+use crate::replication::marks::MarkChange;
 use crate::replication::{
     self, DestinationId, PutReplica, RefillOutbox, Replica, ReplicaContent, ReplicaTags, ReplicationRule, RuleFilter,
     SetReplicaTags, SetReplication, SettleOutbox, Settled, Settlement,
@@ -245,6 +246,10 @@ fn replication(bed: &mut Bed) {
     ] {
         bed.flat(OwnerChange::RefillOutbox { bucket, refill });
     }
+    let rules = replication::query::replication(&bed.disk, owner(), bucket).unwrap().unwrap();
+    let change =
+        MarkChange::ProposeMark { destination: rules.destinations[0].destination.clone(), delivered: Vec::new() };
+    bed.flat(OwnerChange::ChangeMarks { bucket, change });
     bed.flat(set_notifications());
     let clocks = vec![notification::query::events(&bed.disk, owner(), TARGET, 1).unwrap()[0].0];
     bed.flat(OwnerChange::SettleEvents(SettleEvents { target: TARGET.to_owned(), clocks, problem: String::new() }));

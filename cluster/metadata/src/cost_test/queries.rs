@@ -227,6 +227,7 @@ fn of_buckets(bed: &mut Bed) {
         replication::query::outbox(view, main, DESTINATION, None, PAGE);
         replication::query::dead_letters(view, main, DESTINATION, PAGE);
         replication::query::resync(view, main, DESTINATION);
+        replication::query::marks(view, main);
         Source::read(view, owner, MAIN, &row);
         source::parts(view, owner, &Content::Empty);
     }

@@ -54,7 +54,10 @@ pub(super) fn samples() -> Vec<Sample> {
         Sample::of("outbox counts", &counts),
         Sample::of("absent version: removed", &AbsentVersionRecord { since_ms: TIME_MS, why: Absence::Removed }),
         Sample::of("absent version: tags first", &AbsentVersionRecord { since_ms: TIME_MS, why: tags_first }),
-        Sample::of("resync", &ResyncRecord { begun_ms: TIME_MS, with_replicas: true, after, versions: 300 }),
+        Sample::of(
+            "resync",
+            &ResyncRecord { begun_ms: TIME_MS, with_replicas: true, after, versions: 300, repair: None },
+        ),
         Sample::of("replica", &replica()),
         Sample::of("replica: delete marker", &Replica { object: None, ..replica() }),
     ];

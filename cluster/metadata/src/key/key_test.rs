@@ -82,6 +82,7 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
         (bucket().absent_version(version), of_replication(ReplicationKey::AbsentVersion(version))),
         (bucket().resync(there), of_replication(ReplicationKey::Resync(there))),
         (bucket().mirrored(), of_replication(ReplicationKey::MirroredBucket)),
+        (bucket().marks(), of_replication(ReplicationKey::Marks)),
         (tree.tree(), of_tree(TreeKey::Tree)),
         (tree.entry(entry, "a", true), of_tree(TreeKey::Entry { parent: entry, name: text("a/") })),
         (tree.entry(entry, "a", false), of_tree(TreeKey::Entry { parent: entry, name: text("a") })),

@@ -141,6 +141,9 @@ keys! {
         /// `MirroredBucketRecord`
         0x56 mirrored = MirroredBucket;
             backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `MarksRecord`. A restored bucket shows by it how much it lacks.
+        0x57 marks = Marks;
+            backup: Copied, regions: Local, split: Moves, delete: Deleted, quota: Free, bytes: None, key: None;
     }
 
     /// The keys of a bucket that is a tree (docs/internals/file-tree.md).

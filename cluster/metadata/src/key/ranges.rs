@@ -56,7 +56,7 @@ impl BucketSpace {
 
     /// All records of the bucket's replication.
     pub fn all_of_replication(self) -> KeyRange {
-        KeyRange { from: self.replication(), to: KeyRange::of_prefix(self.mirrored()).to }
+        KeyRange { from: self.replication(), to: KeyRange::of_prefix(self.marks()).to }
     }
 }
 

@@ -4,11 +4,13 @@
 //! Invariant: a row exists exactly while its version counts it, and is written in one batch with the change that it is
 //! about.
 
+mod marks;
 pub(crate) mod outbox;
 mod put_replica;
 pub(crate) mod rows;
 mod rules;
 
+pub(crate) use marks::change_marks;
 pub(crate) use put_replica::put_replica;
 pub(crate) use put_replica::set_replica_tags;
 pub(crate) use rows::refill;

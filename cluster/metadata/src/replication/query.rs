@@ -8,6 +8,7 @@ use onggi_storage_engine::format::Record;
 use crate::error::Result;
 use crate::id::{BucketId, OwnerKey, UserId};
 use crate::key::{self, BucketKey, BucketSpace, Key, ReplicationKey, SystemKey, SystemSpace};
+use crate::replication::marks::MarksRecord;
 use crate::replication::{
     DeadLetterRecord, DestinationId, OutboxCounts, OutboxRecord, ReplicationRecord, ResyncRecord,
 };
@@ -73,6 +74,10 @@ pub fn dead_letters(
 /// `None`: no resync is in progress.
 pub fn resync(view: &dyn MetadataView, space: BucketSpace, destination: DestinationId) -> Result<Option<ResyncRecord>> {
     record(view, &space.resync(destination))
+}
+
+pub fn marks(view: &dyn MetadataView, space: BucketSpace) -> Result<MarksRecord> {
+    Ok(record(view, &space.marks())?.unwrap_or_default())
 }
 
 pub(crate) fn rows<T>(

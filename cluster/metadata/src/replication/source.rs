@@ -7,7 +7,7 @@ use crate::named_key::SealedKey;
 use crate::object::alias::VersionAlias;
 use crate::object::command::VersionSelector;
 use crate::object::{self, Content, VersionKind};
-use crate::replication::{OutboxRecord, Replica, ReplicaObject, ReplicaTags};
+use crate::replication::{OutboxRecord, Replica, ReplicaObject, ReplicaTags, ReplicationState};
 use crate::upload::{self, PartRecord};
 use crate::view::MetadataView;
 
@@ -31,6 +31,8 @@ pub struct SourceVersion {
     /// Set if the content is encrypted under a named key.
     pub sealed_key: Option<SealedKey>,
     pub alias: Option<VersionAlias>,
+    /// The version was written elsewhere.
+    pub is_replica: bool,
 }
 
 impl Source {
@@ -50,6 +52,7 @@ impl Source {
             return Ok(None);
         };
         let alias = version.options.alias();
+        let is_replica = matches!(version.replication.state, ReplicationState::Replica { .. });
         let (object, content) = match version.kind {
             VersionKind::DeleteMarker => (None, Content::Empty),
             VersionKind::Object(object) => {
@@ -71,7 +74,7 @@ impl Source {
             object,
         };
         let (parts, sealed_key) = (parts(view, owner, &content)?, version.options.sealed_key);
-        Ok(Some(Self::Version(SourceVersion { replica, content, parts, sealed_key, alias })))
+        Ok(Some(Self::Version(SourceVersion { replica, content, parts, sealed_key, alias, is_replica })))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use onggi_cluster::Result;
 use onggi_metadata::account::{self, UserRecord};
-use onggi_metadata::id::{BucketId, ClusterId};
+use onggi_metadata::id::{BucketId, ClusterId, UserId};
 use onggi_metadata::key::{BucketSpace, TreeSpace};
 use onggi_metadata::tree::command::At;
 use onggi_metadata::tree::twins::{OtherDriveId, RegionDriveRecord, Side, SideEntry, UnsettledRecord};
@@ -15,11 +15,14 @@ use crate::drive::local::find_drive;
 const UNSETTLED_MAX: usize = 1_000;
 
 /// State of a user's drive in relation to another region.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DriveInRegion {
+    pub user: UserId,
     pub region: String,
     /// All changes made here have reached the other region.
     pub is_in_step: bool,
+    /// The sequence number that the drive in the other region is known to have reached.
+    pub sequence_there: u64,
     /// Path in this region and reason. The path is empty if the entry exists only in the other region.
     pub problems: Vec<(String, String)>,
 }
@@ -57,19 +60,24 @@ pub fn drive_in_regions(
     let in_region = |(region, cluster): &NamedRegion| {
         // The user may have had several drives there. The last one counts.
         let last = known.iter().rfind(|(other, _)| other.starts_with(cluster));
-        let status = last.map(|(other, record)| status(view, space, other, record, seq)).transpose()?;
-        Ok(DriveInRegion { region: region.clone(), ..status.unwrap_or_default() })
+        let (is_in_step, problems) = match last {
+            Some((other, record)) => status(view, space, other, record, seq)?,
+            None => (false, Vec::new()),
+        };
+        let sequence_there = last.map_or(0, |(_, record)| record.there);
+        Ok(DriveInRegion { user: user.id, region: region.clone(), is_in_step, sequence_there, problems })
     };
     regions.iter().map(in_region).collect()
 }
 
+/// Returns whether the drive is in step, and its problems.
 fn status(
     view: &dyn MetadataView,
     space: TreeSpace,
     other: &OtherDriveId,
     record: &RegionDriveRecord,
     seq: u64,
-) -> Result<DriveInRegion> {
+) -> Result<(bool, Vec<(String, String)>)> {
     let unsettled = tree::query::unsettled(view, space, other, None, UNSETTLED_MAX)?;
     let is_compared = tree::query::comparisons(view, space, other, 1)?.is_empty();
     let is_in_step = record.here == seq && is_compared && unsettled.is_empty();
@@ -77,7 +85,7 @@ fn status(
     for (entry, row) in unsettled {
         problems.extend(problem(view, space, entry, row)?);
     }
-    Ok(DriveInRegion { region: String::new(), is_in_step, problems })
+    Ok((is_in_step, problems))
 }
 
 fn problem(

@@ -67,7 +67,7 @@ struct FoundDrive {
     cluster: ClusterId,
     /// Sequence number of the drive here. `None`: there is no drive yet.
     here: Option<u64>,
-    /// Sequence number of the drive there. `None`: there is no drive yet, or the region did not answer.
+    /// Sequence number of the drive there, or 0 if there is none. `None`: the region did not answer.
     there: Option<u64>,
 }
 
@@ -168,19 +168,19 @@ impl DriveSyncJob {
             (user, seq)
         });
         let here: Vec<(UserRecord, Option<u64>)> = here.buffered(DRIVES_LOOKED_UP_AT_ONCE).collect().await;
+        let numbers: Vec<UserId> = here.iter().map(|(user, _)| user.id).collect();
         let mut found = Vec::new();
         for (region, cluster) in regions {
             // If the region does not answer, changes made here still start an attempt.
-            let there = self.seqs_there(&region, &here).await.unwrap_or_else(|error| {
-                tracing::debug!(%error, region, "cannot list the drives of a region");
-                HashMap::new()
-            });
+            let there = sequences_there(&*self.link, &region, &numbers).await;
+            let there =
+                there.inspect_err(|error| tracing::debug!(%error, region, "cannot list the drives of a region"));
             found.extend(here.iter().map(|(user, here)| FoundDrive {
                 key: (user.id, region.clone()),
                 user: user.clone(),
                 cluster,
                 here: *here,
-                there: there.get(&user.id).copied(),
+                there: there.as_ref().ok().map(|there| there.get(&user.id).copied().unwrap_or(0)),
             }));
         }
         Ok(found)
@@ -190,17 +190,6 @@ impl DriveSyncJob {
         let (owner, user) = (user.id.owner_key(), user.clone());
         let found = self.metadata.read(Route::Owner(owner), move |view| find_drive(view, &user)).await?;
         Ok(found.map(|(_, seq)| seq))
-    }
-
-    async fn seqs_there(&self, region: &str, users: &[(UserRecord, Option<u64>)]) -> Result<HashMap<UserId, u64>> {
-        let pages: BTreeSet<u64> = users.iter().map(|(user, _)| user.id.0 / USERS_ASKED).collect();
-        let mut seqs = HashMap::new();
-        for page in pages {
-            let list = ListDrives { first: page * USERS_ASKED, last: (page + 1) * USERS_ASKED - 1 };
-            let call = RegionCall { method: RegionMethod::ListDrives, head: list.to_bytes(), body: None };
-            seqs.extend(DriveList::from_bytes(&self.link.call(region, call).await?)?.drives);
-        }
-        Ok(seqs)
     }
 
     /// Omits drives that cannot be read. The reconciliation reports the cause.
@@ -250,6 +239,18 @@ impl DriveSyncJob {
         let here = LocalDisk::open(self.metadata.clone(), self.data.clone(), user, partner, self.names).await?;
         Reconciliation { here: &here, there: &there, cluster, region }.run(retries).await
     }
+}
+
+/// Returns the sequence numbers of the drives that these users have in the region, and maybe those of others.
+pub async fn sequences_there(link: &dyn RegionLink, region: &str, users: &[UserId]) -> Result<HashMap<UserId, u64>> {
+    let pages: BTreeSet<u64> = users.iter().map(|user| user.0 / USERS_ASKED).collect();
+    let mut sequences = HashMap::new();
+    for page in pages {
+        let list = ListDrives { first: page * USERS_ASKED, last: (page + 1) * USERS_ASKED - 1 };
+        let call = RegionCall { method: RegionMethod::ListDrives, head: list.to_bytes(), body: None };
+        sequences.extend(DriveList::from_bytes(&link.call(region, call).await?)?.drives);
+    }
+    Ok(sequences)
 }
 
 impl ScheduledDrive {
@@ -322,6 +323,13 @@ fn update(kept: &mut HashMap<Key, ScheduledDrive>, found: Vec<FoundDrive>) {
     for found in found {
         let key = found.key.clone();
         let now = match before.remove(&key) {
+            // A region that was away may have been rolled back, and have reached the same sequence number again. Only
+            // the mark shows that.
+            Some(known) if known.found.there.is_none() && found.there.is_some() => ScheduledDrive {
+                found,
+                last: Reconciled { has_more: known.last.has_more || known.last.there > 0, ..known.last },
+                ..known
+            },
             // The scan may be older than the last run. Then the drive is checked once more, and nothing changes.
             Some(known) => ScheduledDrive { found, ..known },
             None => ScheduledDrive::new(found),

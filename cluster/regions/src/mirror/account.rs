@@ -35,7 +35,10 @@ impl Account {
             return Ok(None);
         }
         let mut password = account::query::password(view, user.id)?.map(|password| password.hash);
-        if account::factor::needs_second_factor(view, user.id)? {
+        // A user whom the directory has adopted still has the hash of an earlier password, which opens nothing here.
+        let person = account::person::of_user(view, user.id)?;
+        let is_of_directory = person.is_some_and(|person| person.directory_id().is_some());
+        if is_of_directory || account::factor::needs_second_factor(view, user.id)? {
             password = password.as_ref().map(unmatchable);
         }
         let keys = account::query::access_keys(view, user.id)?;
@@ -94,8 +97,8 @@ impl Account {
     }
 }
 
-/// Returns a hash that no password has. The other region knows nothing of second factors, and without a hash it would
-/// keep the one that it has. The salt stays, so that a new password still ends sign-ins there.
+/// Returns a hash that no password has. The other region knows nothing of second factors or the directory, and without
+/// a hash it would keep the one that it has. The salt stays, so that a new password still ends sign-ins there.
 fn unmatchable(hash: &PasswordHash) -> PasswordHash {
     let terms = hash.phc.rsplit_once('$').map_or("", |(terms, _)| terms);
     // 32 bytes of zeros.

@@ -13,13 +13,14 @@ use onggi_cluster::client::Route;
 use onggi_cluster::key_ring::KeyRing;
 use onggi_cluster::testing::{TestEngine, initialize, start, user_names};
 use onggi_cluster::{Error, ErrorKind, Result};
-use onggi_metadata::account::{self, AccessKeyRecord, UserRecord};
+use onggi_metadata::account::person::{DIRECTORY, PersonChange};
+use onggi_metadata::account::{self, AccessKeyRecord, PasswordHash, SetPassword, UserRecord};
 use onggi_metadata::bucket;
 use onggi_metadata::command::Change;
 use onggi_metadata::id::{ClusterId, UserId};
 use onggi_metadata::lifecycle::{self, LifecycleRecord, LifecycleRule};
 use onggi_metadata::outcome::Outcome;
-use onggi_metadata::region::{self, MirroredSettings, NewRegion, RegionAccountsRecord};
+use onggi_metadata::region::{self, HomeRevision, MirroredSettings, NewRegion, RegionAccountsRecord};
 use onggi_metadata::secret_box::SecretBox;
 use onggi_metadata::system_change::SystemChange;
 use onggi_storage_engine::format::Record;
@@ -74,8 +75,14 @@ impl Region {
         self.change(SystemChange::AgreeAccounts { region: name.to_owned(), sends, takes }).await;
     }
 
+    /// Only changes are sent, so that calls can be counted.
     fn send(&self, wire: &Arc<Wire>) {
+        self.send_and_compare(wire, Duration::from_secs(3_600));
+    }
+
+    fn send_and_compare(&self, wire: &Arc<Wire>, compare_interval: Duration) {
         let sender = MirrorSender::new(self.cluster.metadata(), self.secrets(), wire.clone());
+        let sender = MirrorSender { compare_interval, ..sender };
         tokio::spawn(sender.run(self.stop.clone()));
     }
 
@@ -254,6 +261,113 @@ async fn what_is_in_the_way_is_reported_and_tried_again() {
     here.wait_until_told("there").await;
     assert!(there.user("carl").await.is_some() && begun.elapsed() < PATIENCE / 2);
     assert_eq!(here.accounts("there").await.1.report.left_out_count, 1, "bob is missing in the report");
+    here.stop().await;
+    there.stop().await;
+}
+
+/// The region is made to forget a change, as a rollback does, and the home changes nothing afterwards.
+#[tokio::test(flavor = "multi_thread")]
+async fn users_are_compared_again_without_a_change() {
+    let (here, there) = (Region::new(1).await, Region::new(2).await);
+    here.know("there", &there, true, false).await;
+    there.know("here", &here, false, true).await;
+    let number = here.create_user("ann").await;
+    here.send_and_compare(&Wire::to(&there, "here", false), Duration::ZERO);
+    here.wait_until_told("there").await;
+    let from = HomeRevision { home: here.id(), revision: here.accounts("there").await.0 };
+    there.change(SystemChange::ForgetUser { from, number }).await;
+    let deadline = Instant::now() + PATIENCE;
+    while there.user("ann").await.is_none() {
+        assert!(Instant::now() < deadline, "the users are not compared again");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    here.stop().await;
+    there.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_home_that_was_rolled_back_waits_for_an_operator_even_when_its_revision_catches_up() {
+    let (here, there) = (Region::new(1).await, Region::new(2).await);
+    here.know("there", &there, true, false).await;
+    there.know("here", &here, false, true).await;
+    let from = HomeRevision { home: here.id(), revision: here.accounts("there").await.0 + 1 };
+    there.change(SystemChange::HearAccounts { from }).await;
+    let wire = Wire::to(&there, "here", false);
+    here.send(&wire);
+    here.wait_until("there", |_, accounts| accounts.report.refusal.contains("was rolled back")).await;
+    for name in ["ann", "bob"] {
+        here.create_user(name).await;
+    }
+    let calls = wire.calls();
+    here.wait_until("there", |_, _| wire.calls() >= calls + 2).await;
+    assert_eq!(there.user("ann").await, None);
+    there.change(SystemChange::AgreeAccounts { region: "here".to_owned(), sends: false, takes: true }).await;
+    here.wait_until_told("there").await;
+    assert!(there.user("ann").await.is_some());
+    here.stop().await;
+    there.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_who_no_longer_follows_has_no_access_until_it_follows_again() {
+    let (here, there) = (Region::new(1).await, Region::new(2).await);
+    here.know("there", &there, true, false).await;
+    there.know("here", &here, false, true).await;
+    let vouch = |admin, issued_ms| {
+        SystemChange::ChangePerson(PersonChange::Vouched {
+            subject: "https://provider.example ann".to_owned(),
+            name: "ann".to_owned(),
+            quota_bytes: None,
+            adopts: true,
+            admin: Some(admin),
+            sealed_token: None,
+            issued_ms,
+        })
+    };
+    let ann = here.create_user("ann").await;
+    here.create_key(ann, "OGANN").await;
+    here.send(&Wire::to(&there, "here", false));
+    here.wait_until_told("there").await;
+    for (is_admin, issued_ms) in [(true, 1), (false, 2)] {
+        here.change(vouch(is_admin, issued_ms)).await;
+        here.wait_until_told("there").await;
+        let metadata = there.cluster.metadata();
+        let key = metadata.read(Route::System, |view| account::query::access_key(view, "OGANN")).await.unwrap();
+        assert_eq!(key.is_none(), is_admin);
+        assert_eq!(there.user("ann").await.unwrap().enabled, !is_admin);
+    }
+    here.stop().await;
+    there.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_password_that_the_directory_has_replaced_opens_no_other_region() {
+    let (here, there) = (Region::new(1).await, Region::new(2).await);
+    here.know("there", &there, true, false).await;
+    there.know("here", &here, false, true).await;
+    let user = here.create_user("ann").await;
+    let hash = PasswordHash { phc: "$argon2id$v=19$m=19456,t=2,p=1$c2FsdHNhbHQ$aGFzaA".to_owned() };
+    let set = SetPassword { user, hash: hash.clone(), ends_app_passwords: false, expected: None };
+    here.change(SystemChange::SetPassword(set)).await;
+    here.send(&Wire::to(&there, "here", false));
+    let hash_there = async || {
+        here.wait_until_told("there").await;
+        let user = there.user("ann").await.unwrap().id;
+        let metadata = there.cluster.metadata();
+        metadata.read(Route::System, move |view| account::query::password(view, user)).await.unwrap().unwrap().hash
+    };
+    assert!(hash_there().await == hash);
+    let adopt = PersonChange::Vouched {
+        subject: format!("{DIRECTORY}1"),
+        name: "ann".to_owned(),
+        quota_bytes: None,
+        adopts: true,
+        admin: None,
+        sealed_token: None,
+        issued_ms: 1,
+    };
+    here.change(SystemChange::ChangePerson(adopt)).await;
+    assert!(hash_there().await != hash);
     here.stop().await;
     there.stop().await;
 }

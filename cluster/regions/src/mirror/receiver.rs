@@ -16,7 +16,8 @@ use onggi_metadata::key::BucketSpace;
 use onggi_metadata::outcome::{Outcome, Refusal};
 use onggi_metadata::owner_change::OwnerChange;
 use onggi_metadata::region::{
-    self, HomeRevision, MirrorBucket, MirrorUser, MirroredBucketRecord, MirroredSettings, MirroredUser,
+    self, HomeRevision, MirrorBucket, MirrorDigest, MirrorUser, MirroredBucketRecord, MirroredSettings, MirroredUser,
+    RegionAccountsRecord,
 };
 use onggi_metadata::secret_box::SecretBox;
 use onggi_metadata::system_change::SystemChange;
@@ -30,6 +31,8 @@ use crate::mirror::check::{check_bucket, check_user};
 const AT_ONCE_MAX: usize = 64;
 /// Maximum range of user numbers in one call, because all of them are read here.
 const NUMBERS_MAX: u64 = 4096;
+/// The digest of a user who no longer follows.
+const SUSPENDED: MirrorDigest = [0; 32];
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -50,9 +53,12 @@ impl MirrorReceiver {
         if first > last || last - first >= NUMBERS_MAX {
             return Err(Error::new(ErrorKind::Conflict, "the range of users to compare is empty or too large"));
         }
-        let from = HomeRevision { home: self.home(region).await?, revision };
-        // After this, older revisions are refused.
-        self.decide(SystemChange::HearAccounts { from }).await?;
+        let (home, accounts) = self.agreement(region).await?;
+        let from = HomeRevision { home, revision };
+        if revision != accounts.heard {
+            // After this, older revisions are refused.
+            self.decide(SystemChange::HearAccounts { from }).await?;
+        }
         let read = self
             .metadata
             .read(Route::System, move |view| region::query::mirrored_users(view, &from.home, first..=last));
@@ -63,11 +69,41 @@ impl MirrorReceiver {
             .map(|number| self.decide(SystemChange::ForgetUser { from, number }))
             .buffered(AT_ONCE_MAX);
         forgotten.try_for_each(|_| std::future::ready(Ok(()))).await?;
+        for (number, _) in users.iter().filter(|(_, digest)| digest.is_none()) {
+            if let Some(known) = known.get(number).filter(|known| known.digest != SUSPENDED) {
+                self.suspend(from, *number, known.user).await?;
+            }
+        }
         let is_wanted = |(number, digest): &(UserId, Option<_>)| {
             let known = known.get(number);
             digest.is_some_and(|digest| known.is_none_or(|it| it.digest != digest || !it.keys_taken.is_empty()))
         };
         Ok(ComparedUsers { wanted: users.iter().filter(|user| is_wanted(user)).map(|(number, _)| *number).collect() })
+    }
+
+    /// Ends the access of a user who no longer follows, for example as an administrator, because the home would not
+    /// report a deleted key. The user is restored if it follows again.
+    async fn suspend(&self, from: HomeRevision, number: UserId, user: UserId) -> Result<()> {
+        let Some(user) = self.metadata.read(Route::System, move |view| account::query::user(view, user)).await? else {
+            return Ok(());
+        };
+        // An administrator of this cluster is not the other region's to change.
+        if user.admin {
+            return Ok(());
+        }
+        let user = MirroredUser {
+            number,
+            name: user.name,
+            enabled: false,
+            quota_bytes: user.quota_bytes,
+            password: None,
+            keys: Vec::new(),
+            digest: SUSPENDED,
+        };
+        match self.metadata.commit(Change::System(SystemChange::MirrorUser(MirrorUser { from, user }))).await? {
+            Outcome::UserMirrored { .. } => Ok(()),
+            outcome => Err(refused(&outcome)),
+        }
     }
 
     pub async fn put_users(&self, region: &str, put: PutUsers) -> Result<UsersPut> {
@@ -181,10 +217,14 @@ impl MirrorReceiver {
 
     /// Returns the cluster that is recorded under this name. `Conflict`: its accounts are not accepted here.
     async fn home(&self, region: &str) -> Result<ClusterId> {
+        Ok(self.agreement(region).await?.0)
+    }
+
+    async fn agreement(&self, region: &str) -> Result<(ClusterId, RegionAccountsRecord)> {
         let name = region.to_owned();
         let home = self.metadata.read(Route::System, move |view| region::query::taken_home(view, &name)).await?;
-        let home = home.ok_or_else(|| refused(&Outcome::Refused(Refusal::AccountsNotTaken)))?;
-        Ok(home.0.region.cluster)
+        let (home, accounts) = home.ok_or_else(|| refused(&Outcome::Refused(Refusal::AccountsNotTaken)))?;
+        Ok((home.region.cluster, accounts))
     }
 
     async fn decide(&self, change: SystemChange) -> Result<()> {

@@ -1,18 +1,19 @@
 //! Sends this cluster's users to other regions while this node leads the system group.
-//! Owns: when a region gets something: after a change, or when it is time to try again what failed.
+//! Owns: when a region gets something: after a change, and when it is time to compare everything again.
 //! Does not own: what is sent, and in which steps (`AccountSync`).
-//! Invariant: it waits while nothing changes, and makes no calls.
+//! Invariant: while nothing changes, it only offers digests, and neither side writes anything for those that agree.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use onggi_cluster::Result;
 use onggi_cluster::client::{MetadataClient, Route};
+use onggi_cluster::{Error, ErrorKind, Result};
 use onggi_metadata::account;
 use onggi_metadata::command::Change;
 use onggi_metadata::field::Field;
 use onggi_metadata::id::UserId;
+use onggi_metadata::outcome::Refusal;
 use onggi_metadata::region::{self, AccountsReport, MirrorDigest, RegionAccountsRecord};
 use onggi_metadata::secret_box::SecretBox;
 use onggi_metadata::system_change::SystemChange;
@@ -31,12 +32,16 @@ use crate::mirror::account::Account;
 /// Interval for checking the system group while it changes all the time.
 const PAUSE: Duration = Duration::from_secs(1);
 
+/// Interval for comparing all users again. Until then, a deleted key works in a region that was rolled back.
+const COMPARE_INTERVAL: Duration = Duration::from_secs(5);
+
 /// Cheap to clone.
 #[derive(Clone)]
 pub struct MirrorSender {
     pub(crate) metadata: MetadataClient,
     pub(crate) secrets: Arc<SecretBox>,
     pub(crate) link: Arc<dyn RegionLink>,
+    pub(crate) compare_interval: Duration,
 }
 
 /// The state of each region, by name. `None` while a task is sending to it.
@@ -44,7 +49,7 @@ type RegionSyncs = HashMap<String, Option<AccountSync>>;
 
 impl MirrorSender {
     pub fn new(metadata: MetadataClient, secrets: Arc<SecretBox>, link: Arc<dyn RegionLink>) -> Self {
-        Self { metadata, secrets, link }
+        Self { metadata, secrets, link, compare_interval: COMPARE_INTERVAL }
     }
 
     pub async fn run(self, stop: CancellationToken) {
@@ -143,7 +148,15 @@ const REPORTED_MAX: usize = 100;
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// Short, because a region that did not answer may come back with deleted keys.
+const PAUSE_MAX: Duration = Duration::from_secs(4);
+
+/// Stands in the report instead of a revision while the region has newer users than this cluster. No revision is
+/// offered meanwhile, because this cluster's would soon pass the one that the region has heard.
+const HELD_BACK: u64 = u64::MAX;
+
+const HELD_BACK_TEXT: &str = "this cluster was rolled back, and the region has newer data about its users, so no changes \
+    of users or keys reach it; delete what must not come back, then repeat `onggi admin region accounts` there";
 
 /// Reading all users takes at most one part in `READING_SHARE` of the time, however often one changes.
 const READING_SHARE: u32 = 20;
@@ -155,8 +168,8 @@ pub struct AccountSync {
     confirmed: HashMap<u64, (MirrorDigest, LeftOut)>,
     /// Nothing is sent before this time.
     rests_until: Instant,
-    /// When users who were left out are sent again. Others do not wait for it.
-    retries_at: Instant,
+    /// When all pages are compared again, and users who were left out are sent again. `None`: this is in progress.
+    compares_at: Option<Instant>,
     pause: Duration,
     /// When to check again if nothing changes before.
     due: Option<Instant>,
@@ -188,7 +201,7 @@ struct LeftOut {
 impl AccountSync {
     pub fn new(agreement: u64) -> Self {
         let (now, confirmed) = (Instant::now(), HashMap::new());
-        Self { agreement, confirmed, rests_until: now, retries_at: now, pause: PAUSE_MIN, due: None }
+        Self { agreement, confirmed, rests_until: now, compares_at: None, pause: PAUSE_MIN, due: None }
     }
 
     /// Returns whether there is something to send, and whether it is time to do so.
@@ -198,10 +211,9 @@ impl AccountSync {
             return true;
         }
         let is_behind = report.told != revision || !report.refusal.is_empty();
-        self.due = match report.left_out_count {
-            _ if is_behind => Some(self.rests_until),
-            0 => None,
-            _ => Some(self.retries_at.max(self.rests_until)),
+        self.due = match self.compares_at {
+            Some(compares_at) if !is_behind => Some(compares_at.max(self.rests_until)),
+            _ => Some(self.rests_until),
         };
         self.due.is_some_and(|due| due <= Instant::now())
     }
@@ -215,19 +227,32 @@ impl AccountSync {
             self = Self::new(accounts.agreement);
         }
         let (mut progress, begun) = (Progress::default(), Instant::now());
-        let is_retry = self.retries_at <= begun;
-        let told = self.send_pages(sender, region, is_retry, &mut progress).await;
-        let refusal = told.err().map(|error| error.to_string()).unwrap_or_default();
-        let is_refused = !refusal.is_empty();
-        let now = Instant::now();
-        self.rests_until = now + if is_refused { self.pause } else { progress.reading * READING_SHARE };
-        if is_retry {
-            self.retries_at = now + PAUSE_MAX.max(begun.elapsed() * READING_SHARE);
+        if self.compares_at.take_if(|at| *at <= begun).is_some() {
+            self.confirmed.clear();
         }
-        self.pause = if is_refused { (self.pause * 2).min(PAUSE_MAX) } else { PAUSE_MIN };
-        let report = match is_refused {
-            true => AccountsReport { refusal, ..accounts.report.clone() },
-            false => progress.into_report(),
+        let sent = if accounts.report.told == HELD_BACK {
+            self.confirmed.clear();
+            offer_nothing(sender, region).await
+        } else {
+            self.send_pages(sender, region, &mut progress).await
+        };
+        let now = Instant::now();
+        let report = match sent {
+            Ok(()) => {
+                self.rests_until = now + progress.reading * READING_SHARE;
+                self.compares_at.get_or_insert(now + sender.compare_interval.max(begun.elapsed() * READING_SHARE));
+                self.pause = PAUSE_MIN;
+                progress.into_report()
+            }
+            Err(error) => {
+                self.rests_until = now + self.pause;
+                self.pause = (self.pause * 2).min(PAUSE_MAX);
+                if is_rolled_back(sender, &error, progress.revision).await {
+                    AccountsReport { told: HELD_BACK, refusal: HELD_BACK_TEXT.to_owned(), ..accounts.report.clone() }
+                } else {
+                    AccountsReport { refusal: error.to_string(), ..accounts.report.clone() }
+                }
+            }
         };
         if report != accounts.report {
             let report = SystemChange::ReportAccounts { region: region.to_owned(), agreement: self.agreement, report };
@@ -239,23 +264,14 @@ impl AccountSync {
         self
     }
 
-    /// `is_retry`: also send the users who were left out before.
-    async fn send_pages(
-        &mut self,
-        sender: &MirrorSender,
-        region: &str,
-        is_retry: bool,
-        progress: &mut Progress,
-    ) -> Result<()> {
+    async fn send_pages(&mut self, sender: &MirrorSender, region: &str, progress: &mut Progress) -> Result<()> {
         for number in 0.. {
             let begun = Instant::now();
             let page = sender.metadata.read(Route::System, move |view| Page::read(view, number)).await?;
             progress.reading += begun.elapsed();
             progress.revision.get_or_insert(page.revision);
             let (digest, is_last) = (page.digest(), page.is_last);
-            let stands =
-                |(told, left_out): &(MirrorDigest, LeftOut)| *told == digest && (left_out.count == 0 || !is_retry);
-            let left_out = match self.confirmed.remove(&number).filter(stands) {
+            let left_out = match self.confirmed.remove(&number).filter(|(told, _)| *told == digest) {
                 Some((_, left_out)) => left_out,
                 None => send_page(sender, region, number, page).await?,
             };
@@ -267,6 +283,24 @@ impl AccountSync {
         }
         Ok(())
     }
+}
+
+/// Succeeds once the region has forgotten which revision it has heard. No user has the number 0.
+async fn offer_nothing(sender: &MirrorSender, region: &str) -> Result<()> {
+    let compare = CompareUsers { revision: 0, first: 0, last: 0, users: Vec::new() };
+    call::<ComparedUsers>(sender, region, RegionMethod::CompareUsers, &compare).await.map(drop)
+}
+
+/// Returns whether the region has heard a revision that this cluster has not reached. `offered` may also be refused
+/// because another node has sent a later one meanwhile.
+async fn is_rolled_back(sender: &MirrorSender, error: &Error, offered: Option<u64>) -> bool {
+    // Between regions, a refusal travels only as its text.
+    if error.kind() != ErrorKind::Conflict || error.to_string() != Refusal::StaleAccounts.to_string() {
+        return false;
+    }
+    let Some(offered) = offered else { return true };
+    let current = sender.metadata.read(Route::System, region::query::accounts_revision).await;
+    current.is_ok_and(|current| current == offered)
 }
 
 async fn send_page(sender: &MirrorSender, region: &str, number: u64, page: Page) -> Result<LeftOut> {

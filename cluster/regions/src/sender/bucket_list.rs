@@ -137,6 +137,11 @@ impl BucketSettings {
         })
     }
 
+    /// Has the settings sent again to all destinations of the bucket.
+    pub fn forget(&self, bucket: Bucket) {
+        self.with(|told| told.retain(|(known, _), _| *known != bucket));
+    }
+
     pub fn keep_only(&self, buckets: &HashSet<Bucket>) {
         self.with(|told| told.retain(|(bucket, _), _| buckets.contains(bucket)));
     }

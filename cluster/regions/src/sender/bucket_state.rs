@@ -188,6 +188,12 @@ impl Outbox {
                 let rows = Rows { sender: self.sender.clone(), place, region: backlog.region().to_owned() };
                 self.sender.tasks.begin(SenderTask::Rows(place), rows.send());
             }
+            if let Some(marker) = recipient.marker()
+                && !bucket_state.is_paused(backlog)
+                && marker.take_due_check()
+            {
+                self.sender.tasks.begin(SenderTask::Marks(place), marker.check(backlog.is_lacking()));
+            }
         }
         Ok(())
     }

@@ -22,6 +22,7 @@ use tokio::time::Instant;
 use crate::sender::bucket_list::MirroredBucket;
 use crate::sender::bucket_state::{Backlog, BucketState};
 use crate::sender::delivery::{Delivery, DeliveryResult, SMALL_BYTES_MAX};
+use crate::sender::marker::{DeliveredRow, Marker};
 use crate::sender::{Place, RegionSender};
 
 /// Rows that are read together, and settled by one command.
@@ -61,7 +62,18 @@ impl Recipient<'_> {
         if self.sender.settings.send(&*self.sender.link, mirrored).await {
             // The missing bucket may have been the reason for earlier refusals.
             self.sender.backoff.goes_on(self.place);
+            // Without a new mark, a rollback to the earlier settings would not be noticed.
+            if let Some(marker) = self.marker()
+                && marker.cover(Vec::new()).await.is_err()
+            {
+                self.sender.settings.forget(self.place.0);
+            }
         }
+    }
+
+    /// Returns `None` unless the destination is in another region.
+    pub fn marker(&self) -> Option<Marker> {
+        Marker::new(self.sender, self.place.0, self.bucket_state, self.backlog.destination.as_ref()?)
     }
 
     fn mirrored(&self) -> Option<MirroredBucket<'_>> {
@@ -169,10 +181,15 @@ impl Recipient<'_> {
                 None => done.push(self.settled(clock, Settlement::Dropped)),
             }
         }
+        let mut sent = HashMap::new();
+        for (clock, source) in &sources {
+            sent.insert(*clock, DeliveredRow::new(self.settled(*clock, Settlement::Delivered), source));
+        }
+        let mut delivered = Vec::new();
         let mut refusal = None;
         for (clock, fate) in delivery.deliver(sources).await {
             match fate {
-                DeliveryResult::Delivered => done.push(self.settled(clock, Settlement::Delivered)),
+                DeliveryResult::Delivered => delivered.extend(sent.remove(&clock)),
                 DeliveryResult::Failed(reason) => {
                     tracing::warn!(bucket = delivery.source_name, reason, "a version could not be replicated");
                     if self.sender.backoff.fails(self.place, clock) {
@@ -182,6 +199,13 @@ impl Recipient<'_> {
                 DeliveryResult::Refused(error) => refusal = Some(error),
                 DeliveryResult::Unfinished => {}
             }
+        }
+        match self.marker() {
+            Some(marker) if !delivered.is_empty() => match marker.cover(delivered).await {
+                Ok(covered) => done.extend(covered),
+                Err(error) => refusal = refusal.or_else(|| Some(error.to_string())),
+            },
+            _ => done.extend(delivered.into_iter().map(|row| row.settled)),
         }
         (done, refusal)
     }

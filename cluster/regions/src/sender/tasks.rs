@@ -20,6 +20,8 @@ pub enum SenderTask {
     Check(Bucket),
     /// Send the rows of one destination, oldest first.
     Rows(Place),
+    /// Compare the marks of one destination.
+    Marks(Place),
     /// Send a large version, identified by the clock of its row.
     Large(Place, u64),
 }
@@ -41,7 +43,9 @@ struct TaskGuard {
 impl SenderTask {
     pub fn bucket(&self) -> Bucket {
         match *self {
-            Self::Check(bucket) | Self::Rows((bucket, _)) | Self::Large((bucket, _), _) => bucket,
+            Self::Check(bucket) | Self::Rows((bucket, _)) | Self::Marks((bucket, _)) | Self::Large((bucket, _), _) => {
+                bucket
+            }
         }
     }
 }

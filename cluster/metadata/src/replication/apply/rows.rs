@@ -13,6 +13,7 @@ use crate::object::command::VersionSelector;
 use crate::object::query::{ListVersions, VersionsAfter};
 use crate::object::{self, VersionRecord};
 use crate::outcome::{Outcome, Refusal};
+use crate::replication::apply::marks::repair_row;
 use crate::replication::apply::outbox::Row;
 use crate::replication::{
     Absence, AbsentVersionRecord, DeadLetterRecord, DestinationId, OutboxRecord, RefillOutbox, ReplicaTags,
@@ -204,7 +205,11 @@ pub(crate) fn begin(
 ) -> Decision<Outcome> {
     let filled = bucket.rules.as_ref().and_then(|rules| rules.filled_under(destination));
     let destination = filled.ok_or(Refusal::NoSuchDestination)?;
-    let record = ResyncRecord { begun_ms: bucket.draft.time_ms, with_replicas, after: None, versions: 0 };
+    // The versions of a repair that is replaced are still needed.
+    let running: Option<ResyncRecord> = bucket.draft.get(&bucket.space.resync(destination))?;
+    let repairs_replicas = running.is_some_and(|running| running.repair.is_some() && running.with_replicas);
+    let with_replicas = with_replicas || repairs_replicas;
+    let record = ResyncRecord { begun_ms: bucket.draft.time_ms, with_replicas, after: None, versions: 0, repair: None };
     bucket.draft.put(bucket.space.resync(destination), &record);
     Ok(Outcome::Done)
 }
@@ -222,8 +227,16 @@ fn step(bucket: &mut BucketDraft<'_, '_>, destination: DestinationId, versions: 
     let page = object::query::list_versions(bucket.draft.view(), bucket.space.owner, bucket.space.bucket, &list)?;
     for mut listed in page.versions {
         resync.versions += 1;
-        if is_wanted(bucket, destination, &listed.key, &listed.record, resync.with_replicas) {
-            let row = Row::of_version(bucket.draft.next_clock());
+        // A repair also sends tags of replicas that were changed here.
+        let with_replicas = resync.with_replicas || resync.repair.is_some();
+        if !is_wanted(bucket, destination, &listed.key, &listed.record, with_replicas) {
+            continue;
+        }
+        let row = match resync.repair {
+            Some(range) => repair_row(bucket, &listed.key, &listed.record, range),
+            None => Some(Row::of_version(bucket.draft.next_clock())),
+        };
+        if let Some(row) = row {
             // The row is added under this number, whichever rule wants the version: once these rows are gone, the
             // sender asks for more.
             bucket.enqueue(&listed.key, &mut listed.record, &[destination], row)?;

@@ -1,0 +1,192 @@
+//! Changes the marks of a bucket, and begins the repair after a rollback (docs/internals/regions.md).
+//! Cost: linear in the bucket's destinations and sources, and in the rows that the command names.
+//! Invariant: a foreign mark is adopted in one batch with the beginning of its repair.
+
+use std::collections::BTreeSet;
+
+use crate::apply::{Decision, Draft};
+use crate::bucket::draft::BucketDraft;
+use crate::error::Result;
+use crate::id::{BucketId, OwnerKey};
+use crate::object::{VersionKind, VersionRecord};
+use crate::outcome::Outcome;
+use crate::replication::apply::outbox::Row;
+use crate::replication::marks::{Backfill, ClockRange, Mark, MarkChange, MarksRecord, SentMarks};
+use crate::replication::{Destination, DestinationId, ReplicaTags, ReplicationState, ResyncRecord, query};
+
+/// Destinations, and sources, that a bucket remembers. Forgetting the least recent one only causes a needless repair.
+const ENTRIES_MAX: usize = 4_096;
+
+/// Beyond this number the oldest backfills are merged, which makes a repair send more.
+const BACKFILLS_MAX: usize = 16;
+
+/// Backfills whose sequences are less than an hour apart are merged.
+const BACKFILL_GAP: u64 = (60 * 60 * 1000) << 16;
+
+pub fn change_marks(
+    draft: &mut Draft<'_>,
+    owner: OwnerKey,
+    bucket: BucketId,
+    change: &MarkChange,
+) -> Decision<Outcome> {
+    let mut bucket = BucketDraft::open_objects(draft, owner, bucket)?;
+    let mut record: MarksRecord = bucket.draft.get(&bucket.space.marks())?.unwrap_or_default();
+    match change {
+        MarkChange::ProposeMark { destination, delivered } => {
+            let mut marks = record.sent_to(destination);
+            if marks.pending.is_none() {
+                marks.pending = Some(next_mark(&mut bucket, destination, marks.confirmed, delivered)?);
+            }
+            replace(&mut record.sent, destination, marks);
+        }
+        MarkChange::ConfirmMark { destination, sequence, has_deliveries, backfill } => {
+            let mut marks = record.sent_to(destination);
+            if let Some(pending) = marks.pending.take_if(|pending| pending.sequence == *sequence) {
+                marks.confirmed = pending;
+                marks.has_recent_deliveries = *has_deliveries;
+                marks.lost_since = None;
+            }
+            add_backfill(&mut marks.backfills, Backfill { sequence: *sequence, versions: *backfill });
+            replace(&mut record.sent, destination, marks);
+        }
+        MarkChange::AdoptMark { destination, expected, found } => {
+            let mut marks = record.sent_to(destination);
+            if marks.confirmed.sequence == *expected && !marks.expects(*found) {
+                adopt(&mut bucket, destination, &mut marks, *found)?;
+                replace(&mut record.sent, destination, marks);
+            }
+        }
+        MarkChange::ReceiveMark { source, expected, mark, lost_since } => {
+            if record.received_from(source).sequence == *expected {
+                replace(&mut record.received, source, *mark);
+                if let Some(lost_since) = lost_since {
+                    begin_repair(&mut bucket, &source.name, ClockRange::replicas(*lost_since))?;
+                }
+            }
+        }
+    }
+    bucket.draft.put(bucket.space.marks(), &record);
+    Ok(Outcome::Done)
+}
+
+/// Keeps the entries in the order of their last change.
+fn replace<K: Clone + PartialEq, V>(entries: &mut Vec<(K, V)>, key: &K, value: V) {
+    entries.retain(|(known, _)| known != key);
+    if entries.len() >= ENTRIES_MAX {
+        entries.remove(0);
+    }
+    entries.push((key.clone(), value));
+}
+
+/// Returns the numbers under which the rules send to the destination. A refill runs under the first one.
+fn numbers_of(bucket: &BucketDraft<'_, '_>, destination: &Destination) -> Vec<DestinationId> {
+    let all = bucket.rules.iter().flat_map(|rules| &rules.destinations);
+    all.filter(|known| known.destination == *destination).map(|known| known.id).collect()
+}
+
+fn next_mark(
+    bucket: &mut BucketDraft<'_, '_>,
+    destination: &Destination,
+    confirmed: Mark,
+    delivered: &[u64],
+) -> Result<Mark> {
+    let delivered: BTreeSet<u64> = delivered.iter().copied().collect();
+    let clock = bucket.draft.next_clock();
+    let mut oldest_row = clock;
+    for number in numbers_of(bucket, destination) {
+        let rows = query::outbox(bucket.draft.view(), bucket.space, number, None, delivered.len() + 1)?;
+        if let Some((first, _)) = rows.iter().find(|(clock, _)| !delivered.contains(clock)) {
+            oldest_row = oldest_row.min(*first);
+        }
+    }
+    // After a downtime, the group's clock may be behind the time of day.
+    let sequence = clock.max(bucket.draft.time_ms << 16).max(confirmed.sequence.saturating_add(1));
+    Ok(Mark { sequence, complete_before: oldest_row.max(confirmed.complete_before) })
+}
+
+fn add_backfill(backfills: &mut Vec<Backfill>, new: Backfill) {
+    if new.versions == ClockRange::EMPTY {
+        return;
+    }
+    let merged = |older: Backfill, newer: Backfill| Backfill {
+        sequence: older.sequence.max(newer.sequence),
+        versions: older.versions.union(newer.versions),
+    };
+    match backfills.last_mut() {
+        Some(last) if new.sequence.saturating_sub(last.sequence) < BACKFILL_GAP => *last = merged(*last, new),
+        _ => backfills.push(new),
+    }
+    if backfills.len() > BACKFILLS_MAX {
+        let oldest = backfills.remove(0);
+        backfills[0] = merged(oldest, backfills[0]);
+    }
+}
+
+fn adopt(
+    bucket: &mut BucketDraft<'_, '_>,
+    destination: &Destination,
+    marks: &mut SentMarks,
+    found: Mark,
+) -> Result<()> {
+    let confirmed = marks.confirmed;
+    if found.sequence < confirmed.sequence {
+        let lost = marks.backfills.iter().filter(|backfill| backfill.sequence > found.sequence);
+        let range = lost.fold(ClockRange::own(found.complete_before), |all, backfill| all.union(backfill.versions));
+        begin_repair(bucket, destination, range)?;
+    } else {
+        marks.lost_since.get_or_insert(confirmed.complete_before);
+    }
+    // `complete_before` never goes back, so that the versions of the repair count as a backfill.
+    let complete_before = found.complete_before.max(confirmed.complete_before);
+    marks.confirmed = Mark { sequence: found.sequence, complete_before };
+    marks.pending = None;
+    Ok(())
+}
+
+/// A refill that is in progress begins again, and covers both. Does nothing if no rule names the destination.
+fn begin_repair(bucket: &mut BucketDraft<'_, '_>, destination: &Destination, range: ClockRange) -> Result<()> {
+    let Some(number) = numbers_of(bucket, destination).first().copied() else {
+        return Ok(());
+    };
+    let place = bucket.space.resync(number);
+    let running: Option<ResyncRecord> = bucket.draft.get(&place)?;
+    let repair = match &running {
+        Some(running) => running.repair.map(|repair| repair.union(range)),
+        None => Some(range),
+    };
+    let with_replicas = range.has_replicas() || running.is_some_and(|running| running.with_replicas);
+    let record = ResyncRecord { begun_ms: bucket.draft.time_ms, with_replicas, after: None, versions: 0, repair };
+    bucket.draft.put(place, &record);
+    Ok(())
+}
+
+/// Returns the outbox row that a repair adds for a version which the rules want at the destination.
+pub(super) fn repair_row(
+    bucket: &mut BucketDraft<'_, '_>,
+    key: &str,
+    record: &VersionRecord,
+    range: ClockRange,
+) -> Option<Row> {
+    let state = record.replication.state;
+    let since = match state {
+        ReplicationState::None => return None,
+        ReplicationState::Sent { .. } => range.own_since,
+        ReplicationState::Replica { .. } => range.replicas_since,
+    };
+    if record.version.clock() >= since {
+        return Some(Row::of_version(bucket.draft.next_clock()));
+    }
+    // The version is older than the rollback. If it is missing there, it was deleted on purpose, and tags alone do not
+    // restore it.
+    let VersionKind::Object(object) = &record.kind else {
+        return None;
+    };
+    let clock = record.replication.tags_clock;
+    let rules = bucket.rules.as_ref()?;
+    let are_sent = !rules.tags_wanted_at(key, &object.tags, &object.tags, state).is_empty();
+    let are_lost = clock >= range.replicas_since || (are_sent && clock >= range.own_since);
+    if clock == 0 || !are_lost {
+        return None;
+    }
+    Some(Row { clock: bucket.draft.next_clock(), tags: Some(ReplicaTags { clock, tags: object.tags.clone() }) })
+}

@@ -1,0 +1,129 @@
+//! Marks, by which two regions notice that one of them was rolled back (docs/internals/regions.md). From level 4 on.
+
+use crate::field::{Field, Record};
+use crate::id::{BucketId, UserId};
+use crate::replication::Destination;
+
+/// The marks that a bucket has left in other regions, and those that other regions have left in it.
+#[derive(Clone, Debug, Default, PartialEq, Field, Record)]
+#[record("marks record")]
+pub struct MarksRecord {
+    /// An entry outlives its rule, because the destination keeps its mark too.
+    pub sent: Vec<(Destination, SentMarks)>,
+    pub received: Vec<(MarkSource, Mark)>,
+}
+
+/// The default stands for a destination that has no mark.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Field)]
+pub struct Mark {
+    /// Rises with the sender's time, so that a sender that was rolled back does not use a number again.
+    pub sequence: u64,
+    /// All outbox rows with a lower clock had been delivered when the mark was made.
+    pub complete_before: u64,
+}
+
+/// What a bucket knows about its marks at one destination.
+#[derive(Clone, Debug, Default, PartialEq, Field)]
+pub struct SentMarks {
+    pub confirmed: Mark,
+    /// The next mark, which the destination may have already.
+    pub pending: Option<Mark>,
+    /// Whether the last mark came with versions. Rows that were still being settled may have held its clock back.
+    pub has_recent_deliveries: bool,
+    /// This cluster was rolled back and has lost the versions from this clock on. The destination has not heard of it.
+    pub lost_since: Option<u64>,
+    /// Oldest first.
+    pub backfills: Vec<Backfill>,
+}
+
+/// Versions that were delivered although an earlier mark had passed their clocks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub struct Backfill {
+    /// A destination with an older mark may lack them.
+    pub sequence: u64,
+    pub versions: ClockRange,
+}
+
+/// Selects versions by their clocks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
+pub struct ClockRange {
+    /// For versions that were written here, and for changed tags.
+    pub own_since: u64,
+    /// For versions that were written elsewhere.
+    pub replicas_since: u64,
+}
+
+/// A bucket of another region that leaves marks here.
+#[derive(Clone, Debug, PartialEq, Eq, Field)]
+pub struct MarkSource {
+    /// The bucket as a rule here would name it.
+    pub name: Destination,
+    /// The numbers of its owner and of the bucket there. They tell it from an earlier bucket of the same name.
+    pub user: UserId,
+    pub bucket: BucketId,
+}
+
+/// Each change does nothing if the marks are no longer those that its proposer has seen.
+#[derive(Clone, Debug, PartialEq, Field)]
+pub enum MarkChange {
+    /// Makes the next mark pending, unless one is. `delivered` has the clocks of the rows that it is to cover.
+    #[tag(0)]
+    ProposeMark { destination: Destination, delivered: Vec<u64> },
+    /// The destination has the pending mark. The `backfill` is recorded in any case.
+    #[tag(1)]
+    ConfirmMark { destination: Destination, sequence: u64, has_deliveries: bool, backfill: ClockRange },
+    /// The destination has `found` instead of the confirmed sequence `expected`, so one side was rolled back.
+    #[tag(2)]
+    AdoptMark { destination: Destination, expected: u64, found: Mark },
+    /// Replaces the mark with the sequence `expected`. With `lost_since`, rules back to the source return what it lost.
+    #[tag(3)]
+    ReceiveMark { source: MarkSource, expected: u64, mark: Mark, lost_since: Option<u64> },
+}
+
+impl MarksRecord {
+    pub fn sent_to(&self, destination: &Destination) -> SentMarks {
+        let entry = self.sent.iter().find(|(known, _)| known == destination);
+        entry.map(|(_, marks)| marks.clone()).unwrap_or_default()
+    }
+
+    pub fn received_from(&self, source: &MarkSource) -> Mark {
+        let entry = self.received.iter().find(|(known, _)| known == source);
+        entry.map(|(_, mark)| *mark).unwrap_or_default()
+    }
+}
+
+impl SentMarks {
+    /// Whether a destination can have this mark although neither side was rolled back.
+    pub fn expects(&self, found: Mark) -> bool {
+        found.sequence == self.confirmed.sequence || self.pending == Some(found)
+    }
+
+    /// Whether the destination has ever confirmed a mark that it has not lost since.
+    pub fn is_marked(&self) -> bool {
+        self.confirmed.sequence > 0
+    }
+}
+
+impl ClockRange {
+    pub const EMPTY: Self = Self { own_since: u64::MAX, replicas_since: u64::MAX };
+
+    pub fn own(own_since: u64) -> Self {
+        Self { own_since, ..Self::EMPTY }
+    }
+
+    pub fn replicas(replicas_since: u64) -> Self {
+        Self { replicas_since, ..Self::EMPTY }
+    }
+
+    #[must_use]
+    pub fn union(self, other: Self) -> Self {
+        Self {
+            own_since: self.own_since.min(other.own_since),
+            replicas_since: self.replicas_since.min(other.replicas_since),
+        }
+    }
+
+    pub fn has_replicas(self) -> bool {
+        self.replicas_since != u64::MAX
+    }
+}

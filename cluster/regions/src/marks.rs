@@ -1,0 +1,173 @@
+//! Keeps the marks that other regions leave in buckets here, and reads those that this region has left there
+//! (docs/internals/regions.md).
+//! Does not own: when a mark is left, and what follows from an unexpected one (`sender::marker`).
+
+use onggi_cluster::client::{MetadataClient, Route};
+use onggi_cluster::{Error, ErrorKind, Result};
+use onggi_metadata::bucket::Versioning;
+use onggi_metadata::command::Change;
+use onggi_metadata::key::BucketSpace;
+use onggi_metadata::object::{self, command::VersionSelector};
+use onggi_metadata::outcome::Outcome;
+use onggi_metadata::owner_change::OwnerChange;
+use onggi_metadata::replication::marks::{MarkChange, MarkSource};
+use onggi_metadata::replication::{self, AbsentVersionRecord, Destination};
+use onggi_metadata::view::{MetadataView, record};
+use onggi_metadata::{account, membership};
+use onggi_storage_engine::format::{Level, Record};
+
+use crate::comparison::NamedVersion;
+use crate::link::{RegionCall, RegionLink, RegionMethod};
+use crate::message::marks::{BucketPair, LeaveMark, MarkLeft, MarksRead, ReadMarks, ReverseMarks, TargetMarks};
+
+/// The format level that marks need.
+pub const MARKS_LEVEL: Level = Level(4);
+
+/// Maximum number of pairs in one `ReadMarks`.
+pub const PAIRS_MAX: usize = 256;
+
+/// Maximum number of versions that one mark covers. With the longest keys, they fill half of a call.
+pub const DELIVERED_MAX: usize = 2_048;
+
+/// Every release ends its answer to an unknown method with these words. No error kind says it.
+const UNKNOWN_METHOD: &str = "no such call";
+
+/// Returns whether the other region has answered that it cannot keep marks.
+pub fn is_unsupported(error: &Error) -> bool {
+    error.kind() == ErrorKind::Unavailable && error.to_string().contains(UNKNOWN_METHOD)
+}
+
+/// Returns one entry for each pair, in order. `None`: the target does not exist.
+pub async fn read_marks(
+    link: &dyn RegionLink,
+    region: &str,
+    pairs: Vec<BucketPair>,
+) -> Result<Vec<Option<TargetMarks>>> {
+    let count = pairs.len();
+    let call = RegionCall { method: RegionMethod::ReadMarks, head: ReadMarks { pairs }.to_bytes(), body: None };
+    let answer = MarksRead::from_bytes(&link.call(region, call).await?)?;
+    if answer.marks.len() != count {
+        return Err(Error::new(ErrorKind::Unavailable, "the region's answer lacks a bucket"));
+    }
+    Ok(answer.marks)
+}
+
+pub async fn commit_marks(metadata: &MetadataClient, space: BucketSpace, change: MarkChange) -> Result<()> {
+    let change = OwnerChange::ChangeMarks { bucket: space.bucket, change };
+    match metadata.commit(Change::Owner { owner: space.owner, change }).await? {
+        Outcome::Refused(refusal) => Err(Error::new(ErrorKind::Conflict, format!("cannot record a mark: {refusal}"))),
+        _ => Ok(()),
+    }
+}
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct MarkReceiver {
+    pub metadata: MetadataClient,
+}
+
+impl MarkReceiver {
+    pub async fn read(&self, region: &str, read: ReadMarks) -> Result<MarksRead> {
+        self.check_request(read.pairs.len(), PAIRS_MAX).await?;
+        let mut marks = Vec::new();
+        for pair in &read.pairs {
+            marks.push(self.read_pair(region, pair).await?);
+        }
+        Ok(MarksRead { marks })
+    }
+
+    async fn read_pair(&self, region: &str, pair: &BucketPair) -> Result<Option<TargetMarks>> {
+        let Some(space) = self.find_target(pair).await? else {
+            return Ok(None);
+        };
+        let source = mark_source(region, pair);
+        let read = move |view: &dyn MetadataView| {
+            let marks = replication::query::marks(view, space)?;
+            let rules = replication::query::replication(view, space.owner, space.bucket)?.unwrap_or_default();
+            let has_rule_back = rules.destinations.iter().any(|known| known.destination == source.name);
+            let sent = marks.sent_to(&source.name);
+            let reverse = has_rule_back.then(|| ReverseMarks {
+                numbers: (space.bucket.user(space.owner), space.bucket),
+                confirmed: sent.confirmed.sequence,
+                pending: sent.pending.map(|mark| mark.sequence),
+                has_lost_versions: sent.lost_since.is_some(),
+            });
+            Ok(Some(TargetMarks { received: marks.received_from(&source), reverse }))
+        };
+        self.metadata.read(Route::Owner(space.owner), read).await
+    }
+
+    /// The versions are looked up after the mark is stored, so a rollback either removes the mark or keeps them.
+    pub async fn leave(&self, region: &str, leave: LeaveMark) -> Result<MarkLeft> {
+        let LeaveMark { pair, expected, mark, lost_since, delivered } = leave;
+        self.check_request(delivered.len(), DELIVERED_MAX).await?;
+        let Some(space) = self.find_target(&pair).await? else {
+            let problem = format!("user {} has no versioned bucket {} here", pair.target.owner, pair.target.bucket);
+            return Err(Error::new(ErrorKind::NotFound, problem));
+        };
+        let source = mark_source(region, &pair);
+        let marks = self.metadata.read(Route::Owner(space.owner), move |view| replication::query::marks(view, space));
+        let found = marks.await?.received_from(&source);
+        if found.sequence != expected {
+            return Ok(MarkLeft::Differs { found });
+        }
+        let change = MarkChange::ReceiveMark { source: source.clone(), expected, mark, lost_since };
+        commit_marks(&self.metadata, space, change).await?;
+        let read = move |view: &dyn MetadataView| {
+            let found = replication::query::marks(view, space)?.received_from(&source);
+            if found != mark {
+                return Ok(MarkLeft::Differs { found });
+            }
+            let arrived = delivered.iter().map(|(version, tags_clock)| has_arrived(view, space, version, *tags_clock));
+            Ok(MarkLeft::Stored { arrived: arrived.collect::<Result<_>>()? })
+        };
+        self.metadata.read(Route::Owner(space.owner), read).await
+    }
+
+    async fn check_request(&self, count: usize, count_max: usize) -> Result<()> {
+        if count > count_max {
+            return Err(Error::new(ErrorKind::Conflict, "the request asks for more than fits into one answer"));
+        }
+        if self.metadata.level() >= MARKS_LEVEL {
+            return Ok(());
+        }
+        // A node that has just started does not know the level yet. The caller must not take that for a rollback.
+        if self.metadata.read(Route::System, membership::query::levels).await?.cluster >= MARKS_LEVEL {
+            return Err(Error::new(ErrorKind::Unavailable, "the node is starting"));
+        }
+        let problem = format!("until all of its nodes are upgraded, this cluster has {UNKNOWN_METHOD}");
+        Err(Error::new(ErrorKind::Unavailable, problem))
+    }
+
+    /// A bucket keeps its marks while its owner is disabled or its versioning is suspended.
+    async fn find_target(&self, pair: &BucketPair) -> Result<Option<BucketSpace>> {
+        let name = pair.target.owner.clone();
+        let user = self.metadata.read(Route::System, move |view| account::query::user_by_name(view, &name)).await?;
+        let Some(user) = user else {
+            return Ok(None);
+        };
+        let found = self.metadata.find_bucket(user.id, &pair.target.bucket).await?;
+        let found =
+            found.filter(|(_, bucket)| matches!(bucket.versioning, Versioning::Enabled | Versioning::Suspended));
+        Ok(found.map(|(owner, bucket)| BucketSpace::new(owner, bucket.id)))
+    }
+}
+
+fn mark_source(region: &str, pair: &BucketPair) -> MarkSource {
+    let name = Destination { region: region.to_owned(), bucket: pair.source.clone() };
+    let (user, bucket) = pair.numbers;
+    MarkSource { name, user, bucket }
+}
+
+/// A version that was deleted after it arrived counts, and so do tags that wait for their version.
+fn has_arrived(
+    view: &dyn MetadataView,
+    space: BucketSpace,
+    (key, version): &NamedVersion,
+    tags_clock: u64,
+) -> Result<bool> {
+    match object::query::version(view, space.owner, space.bucket, key, VersionSelector::Id(*version))? {
+        Some((found, _)) => Ok(found.replication.tags_clock >= tags_clock),
+        None => Ok(record::<AbsentVersionRecord>(view, &space.absent_version(*version))?.is_some()),
+    }
+}

@@ -1,0 +1,131 @@
+//! A destination is replaced by one that lacks what was sent, at the moments that real servers cannot be made to hit.
+
+use onggi_metadata::key::BucketSpace;
+use onggi_metadata::replication::marks::SentMarks;
+use onggi_metadata::replication::{DestinationId, RefillOutbox};
+use parking_lot::Mutex;
+
+use crate::marks::MARKS_LEVEL;
+use crate::region_test::*;
+use crate::{RegionComparison, Verdict};
+
+/// Sends calls to one of several regions, which stand for the states of one region.
+#[derive(Default)]
+struct Switch {
+    current: Mutex<Option<Arc<Wire>>>,
+    /// The next batch of versions goes here instead, as if it were lost in a rollback right after it arrived.
+    diverts_to: Mutex<Option<Arc<Wire>>>,
+    is_old_release: AtomicBool,
+}
+
+impl Switch {
+    fn turn_to(&self, region: &Region) {
+        *self.current.lock() = Some(Wire::to(region, false));
+    }
+}
+
+impl RegionLink for Switch {
+    fn call(&self, region: &str, call: RegionCall) -> BoxFuture<'static, Result<Bytes>> {
+        let is_new = matches!(call.method, RegionMethod::ReadMarks | RegionMethod::LeaveMark);
+        if is_new && self.is_old_release.load(Ordering::Relaxed) {
+            return Box::pin(async { Err(Error::new(ErrorKind::Unavailable, "this release has no such call")) });
+        }
+        let diverted = if call.method == RegionMethod::PutVersions { self.diverts_to.lock().take() } else { None };
+        diverted.or_else(|| self.current.lock().clone()).expect("is turned to a region").call(region, call)
+    }
+}
+
+async fn until(what: &str, is_so: impl AsyncFn() -> bool) {
+    let deadline = Instant::now() + PATIENCE;
+    while !is_so().await {
+        assert!(Instant::now() < deadline, "{what}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Returns a source, and two empty destinations. The switch is turned to the first one.
+async fn regions() -> ([Region; 3], Arc<Switch>) {
+    let regions = [Region::new().await, Region::new().await, Region::new().await];
+    let have_marks = async || regions.iter().all(|region| region.cluster.metadata().level() >= MARKS_LEVEL);
+    until("the level is not raised", have_marks).await;
+    let switch = Arc::new(Switch::default());
+    switch.turn_to(&regions[1]);
+    (regions, switch)
+}
+
+async fn marks(region: &Region) -> SentMarks {
+    let metadata = region.cluster.metadata();
+    let read =
+        metadata.read(Route::Owner(owner()), |view| replication::query::marks(view, BucketSpace::new(owner(), BUCKET)));
+    read.await.expect("reads").sent_to(&there())
+}
+
+async fn verdicts(region: &Region, switch: &Arc<Switch>) -> Vec<Verdict> {
+    let comparison = RegionComparison::new(region.cluster.metadata(), switch.clone());
+    comparison.verify_destinations().await.expect("reads").into_values().collect()
+}
+
+async fn stop(regions: [Region; 3]) {
+    for region in regions {
+        region.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_version_that_is_lost_before_its_mark_is_sent_again() {
+    let (regions, switch) = regions().await;
+    let [here, destination, lost] = &regions;
+    here.replicate(there(), switch.clone()).await;
+    until("no mark is left", async || marks(here).await.is_marked()).await;
+    *switch.diverts_to.lock() = Some(Wire::to(lost, false));
+    here.put("key", 100).await;
+    here.wait_until_sent().await;
+    assert_eq!(lost.versions(BUCKET).await.len(), 1);
+    assert_eq!(destination.contents(BUCKET).await, here.contents(BUCKET).await);
+    stop(regions).await;
+}
+
+/// The second destination keeps a mark that is newer than the version, so it is the state before the resync.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_resync_has_sent_is_repaired_too() {
+    let (regions, switch) = regions().await;
+    let [here, before_resync, after_resync] = &regions;
+    here.put("before the rule", 100).await;
+    here.replicate(there(), switch.clone()).await;
+    until("no mark is left", async || marks(here).await.is_marked()).await;
+    let first = marks(here).await.confirmed;
+
+    switch.turn_to(after_resync);
+    let is_adopted = async || marks(here).await.confirmed.sequence > first.sequence;
+    until("the rollback is not noticed", is_adopted).await;
+    let refill = RefillOutbox::Begin { destination: DestinationId(1), with_replicas: false };
+    here.change(OwnerChange::RefillOutbox { bucket: BUCKET, refill }).await;
+    here.wait_until_sent().await;
+
+    switch.turn_to(before_resync);
+    until("the version is not sent again", async || before_resync.versions(BUCKET).await.len() == 1).await;
+    stop(regions).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_release_gets_versions_and_is_checked_once_it_is_upgraded() {
+    let (regions, switch) = regions().await;
+    let [here, destination, rolled_back] = &regions;
+    switch.is_old_release.store(true, Ordering::Relaxed);
+    here.replicate(there(), switch.clone()).await;
+    here.put("key", 100).await;
+    here.wait_until_sent().await;
+    assert_eq!(destination.versions(BUCKET).await.len(), 1);
+    assert_eq!(verdicts(here, &switch).await, [Verdict::Unknown("the region runs an older release".to_owned())]);
+
+    switch.is_old_release.store(false, Ordering::Relaxed);
+    until("no mark is left", async || marks(here).await.is_marked()).await;
+    assert_eq!(verdicts(here, &switch).await, [Verdict::Intact]);
+
+    // The rollback undoes the upgrade too.
+    switch.is_old_release.store(true, Ordering::Relaxed);
+    switch.turn_to(rolled_back);
+    until("the version is not sent again", async || rolled_back.versions(BUCKET).await.len() == 1).await;
+    here.wait_until_sent().await;
+    stop(regions).await;
+}
