@@ -168,6 +168,8 @@ impl Admission {
 pub trait Connection: Send + Sync {
     fn wait_begins(&self);
     fn wait_ends(&self);
+    /// Restarts the time after which it counts as stalled.
+    fn note_work(&self);
     fn share(&self) -> &ConnectionShare;
     fn has_requests(&self) -> bool;
     /// When the last byte of a request or response passed.

@@ -167,6 +167,10 @@ impl admission::Connection for Activity {
         self.waiting.fetch_sub(1, Ordering::Relaxed);
     }
 
+    fn note_work(&self) {
+        self.touch();
+    }
+
     fn share(&self) -> &ConnectionShare {
         &self.share
     }

@@ -401,7 +401,6 @@ impl S3Api {
         request_fields::check_headers(route.operation, &headers)?;
         owner::check_expected(&headers, "x-amz-expected-bucket-owner", &principal)?;
         Ok(Request {
-            id: info.id.clone(),
             options: self.options.clone(),
             principal,
             restricted,

@@ -159,6 +159,10 @@ impl Proof {
             (true, false, false) if options.sigv2_headers && sigv2::in_header(request.headers).is_some() => {
                 Ok(Self::HeaderV2(ProofV2::in_header(request)?))
             }
+            // The other services never take Version 2.
+            (true, false, false) if options.service == "s3" && sigv2::in_header(request.headers).is_some() => {
+                Err(sigv2::turned_off("s3.sigv2_headers"))
+            }
             (true, false, false) => Ok(Self::Header(ProofV4::in_header(request, options)?)),
             (false, true, false) => Ok(Self::Query(ProofV4::in_query(request, options)?)),
             (false, false, true) => Ok(Self::QueryV2(ProofV2::in_query(request, options)?)),

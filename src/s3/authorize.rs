@@ -13,7 +13,7 @@ use crate::error::{ErrorCode, Result, S3Error};
 use crate::request::upload_id;
 use crate::router::operation::Verb;
 use crate::router::{Operation, Route};
-use crate::{condition_keys, listing};
+use crate::{condition_keys, conditional, listing};
 use onggi_base::observability::access;
 use onggi_services::access::admission::{Admission, RequestSender, RestrictedCaller};
 use onggi_services::access::policy::{Access, Action, AskTarget, Facts, OF_WRITES};
@@ -44,7 +44,7 @@ pub async fn admit(
     let mut admission = services.policies.admit(sender, route.target.bucket()?).await?;
     logging::note(&admission, route);
     if let Some(restricted) = &mut admission.restricted {
-        Box::pin(admit_restricted(services, &mut admission.principal, restricted, route)).await?;
+        Box::pin(admit_restricted(services, &mut admission.principal, restricted, route, headers)).await?;
         // The headers are checked last, so that only restricted callers see errors in them. Others would learn from
         // these errors that the bucket has a policy.
         refuse_owners_headers(restricted, headers)?;
@@ -58,6 +58,7 @@ async fn admit_restricted(
     bucket_owner: &mut Principal,
     restricted: &mut RestrictedCaller,
     route: &Route,
+    headers: &HeaderMap,
 ) -> Result<()> {
     // The operation reports an invalid id to those who are admitted.
     let version = version_of(route);
@@ -69,6 +70,7 @@ async fn admit_restricted(
         return if may_delete { Ok(()) } else { Err(ErrorCode::AccessDenied.into()) };
     };
     let mut asked = access_of(route, *first)?;
+    add_facts_of_condition(&mut asked.facts, route.operation, headers);
     if let (Ok((bucket, key)), Some(version)) = (route.target.object(), version) {
         let target = ObjectTarget { bucket: bucket.clone(), key: ObjectKey::parse(key)? };
         condition_keys::add_version(&mut asked.facts, version);
@@ -142,6 +144,22 @@ fn access_of(route: &Route, action: Action) -> Result<Access> {
         access.open = OF_WRITES;
     }
     Ok(access)
+}
+
+/// For the changes that `NewObject` does not decide. The operation reports an invalid condition to those who are admitted.
+fn add_facts_of_condition(facts: &mut Facts, operation: Operation, headers: &HeaderMap) {
+    match operation {
+        Operation::UploadPart | Operation::UploadPartCopy => {
+            condition_keys::add_write(facts, false, &WriteCondition::None)
+        }
+        Operation::CompleteMultipartUpload | Operation::RenameObject => {
+            condition_keys::add_write(facts, true, &conditional::write_condition(headers).unwrap_or_default());
+        }
+        Operation::DeleteObject => {
+            condition_keys::add_condition(facts, &conditional::delete_condition(headers).unwrap_or_default());
+        }
+        _ => {}
+    }
 }
 
 /// Parts and completions do not repeat what their upload was created with. Returns the name of its key, if it has one.
@@ -328,6 +346,20 @@ pub fn decide_copied_part(services: &Services, restricted: Option<&RestrictedCal
     decide(services, restricted, access, Vec::new()).map(drop)
 }
 
+/// Decides the completion of an upload for a caller who was admitted for a part of it, as on the web page.
+pub fn decide_completion(
+    services: &Services,
+    restricted: Option<&RestrictedCaller>,
+    condition: &WriteCondition,
+) -> Result<()> {
+    let Some(restricted) = restricted else { return Ok(()) };
+    let mut access = restricted.admitted.first().ok_or(ErrorCode::AccessDenied)?.clone();
+    let mut facts = Facts::default();
+    condition_keys::add_write(&mut facts, true, condition);
+    access.facts.overlay(&facts);
+    decide(services, restricted, access, Vec::new()).map(drop)
+}
+
 pub fn may(restricted: Option<&RestrictedCaller>, access: &Access) -> bool {
     require(restricted, access).is_ok()
 }
@@ -422,7 +454,8 @@ pub async fn permitted<E: From<S3Error>>(
     let mut allowed = Vec::new();
     for result in deletions {
         let Ok(Deletion { key, version, condition }) = &*result else { continue };
-        let delete = of_version([Action::DeleteObject, Action::DeleteObjectVersion], key, *version);
+        let mut delete = of_version([Action::DeleteObject, Action::DeleteObjectVersion], key, *version);
+        condition_keys::add_condition(&mut delete.facts, condition);
         let bypass = bypasses_governance.then(|| delete.with(Action::BypassGovernanceRetention));
         let accesses: Vec<Access> = bypass.into_iter().chain([delete.clone()]).collect();
         let decided = match accesses.iter().try_for_each(|access| require(Some(restricted), access)) {

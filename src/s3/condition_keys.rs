@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use http::HeaderMap;
+use onggi_base::http::etag;
 use onggi_base::http::timestamp::unix_seconds;
 use onggi_cluster::metadata::named_key;
 use onggi_cluster::metadata::object::Pairs;
-use onggi_cluster::metadata::object::command::VersionSelector;
+use onggi_cluster::metadata::object::command::{VersionSelector, WriteCondition};
 use onggi_cluster::metadata::object::lock::ObjectLock;
 use onggi_services::Principal;
 use onggi_services::access::admission::RequestSender;
@@ -67,6 +68,24 @@ pub fn sender(
 pub fn add_version(facts: &mut Facts, version: VersionSelector) {
     if let Some(id) = versioning::id_text(version) {
         facts.add("s3:versionid", id);
+    }
+}
+
+/// `creates_object` is false for the beginning and the parts of an upload, which cannot have a condition.
+pub fn add_write(facts: &mut Facts, creates_object: bool, condition: &WriteCondition) {
+    facts.add("s3:objectcreationoperation", creates_object.to_string());
+    add_condition(facts, condition);
+}
+
+pub fn add_condition(facts: &mut Facts, condition: &WriteCondition) {
+    match condition {
+        // Amazon S3 takes only `*` in If-None-Match. With any tag, a client could overwrite what the policy protects.
+        WriteCondition::None | WriteCondition::MustDiffer(_) => {}
+        WriteCondition::MustNotExist => facts.add("s3:if-none-match", "*"),
+        WriteCondition::MustExist => facts.add("s3:if-match", "*"),
+        // The tags of the request are those of no object.
+        WriteCondition::MustMatch(tags) if tags.is_empty() => facts.add("s3:if-match", ""),
+        WriteCondition::MustMatch(tags) => tags.iter().for_each(|tag| facts.add("s3:if-match", etag::bare(tag))),
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use http::HeaderMap;
 use onggi_base::http::etag::ETagList;
-use onggi_base::http::timestamp::{parse_http_date, unix_seconds};
+use onggi_base::http::timestamp::{parse_date, unix_seconds};
 use onggi_cluster::metadata::object::ETag;
 use onggi_cluster::metadata::object::command::WriteCondition;
 
@@ -53,8 +53,8 @@ impl ReadConditions {
         Self {
             if_match: if_match.map(|text| ETagList::parse(&text)),
             if_none_match: if_none_match.map(|text| ETagList::parse(&text)),
-            if_modified_since: if_modified_since.and_then(|text| parse_http_date(&text)).filter(has_come),
-            if_unmodified_since: if_unmodified_since.and_then(|text| parse_http_date(&text)),
+            if_modified_since: if_modified_since.and_then(|text| parse_date(&text)).filter(has_come),
+            if_unmodified_since: if_unmodified_since.and_then(|text| parse_date(&text)),
         }
     }
 

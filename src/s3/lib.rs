@@ -16,7 +16,6 @@ pub mod error;
 pub mod event_message;
 pub mod headers;
 mod iam;
-pub mod keep_alive;
 pub mod listing;
 pub mod object;
 pub mod object_lock;

@@ -96,7 +96,7 @@ pub fn write(lock: &ObjectLock, headers: &mut HeaderMap) {
 /// Parses the end of a retention, which must be in the future.
 pub fn parse_until(text: &str) -> Result<u64> {
     let refused = |message| S3Error::invalid_argument(message, RETAIN_UNTIL.as_str(), text);
-    let until_s = timestamp::parse_iso_8601(text)
+    let until_s = timestamp::parse_date_rounding_up(text)
         .ok_or_else(|| refused("The retain until date must be provided in ISO 8601 format"))?;
     if until_s <= timestamp::unix_seconds(SystemTime::now()) {
         return Err(refused("The retain until date must be in the future!"));

@@ -21,8 +21,6 @@ use crate::request_body::RequestBody;
 use crate::router::{Query, Target};
 
 pub struct Request {
-    /// The value of `x-amz-request-id`.
-    pub id: Arc<str>,
     pub options: Arc<S3Options>,
     /// The user in whose name the operation runs: the caller, or the owner of the bucket if its policy admits the
     /// caller.

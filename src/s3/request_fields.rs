@@ -1,12 +1,13 @@
 //! Request fields: the headers, parameters and document elements of all requests of Amazon S3, and how each is handled.
 //! Owns: the table of headers and parameters, and all checks. The elements of a document are listed next to its parser.
 //! docs/s3/requests.md shows them all, and `tests/clients/test_request_members.py` compares them with Amazon's own model.
-//! Invariant: nothing is accepted and ignored. Document elements that are not listed are refused.
+//! Invariant: what asks for an effect has it, or is refused. What asks for none is passed over, as Amazon S3 does.
+//! Document elements that are not listed are refused.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use Treatment::{Done, Harmless, Only, Refused};
+use Treatment::{Done, Harmless, Invalid, Only, Refused};
 use http::HeaderMap;
 
 use crate::error::{ErrorCode, Result, S3Error};
@@ -29,6 +30,8 @@ pub enum Treatment {
     Done,
     /// It is refused with status 501.
     Refused,
+    /// It is refused with status 400, as on Amazon S3.
+    Invalid,
     /// It is refused with status 501, except for these values, which describe the default behavior.
     Only(&'static [&'static str]),
     /// It is accepted without effect, for this reason.
@@ -46,7 +49,13 @@ const ENCRYPTED: &[Operation] =
     &[PutObject, CopyObject, CreateMultipartUpload, UploadPart, UploadPartCopy, CompleteMultipartUpload];
 const COPIES: &[Operation] = &[CopyObject, UploadPartCopy];
 const LISTINGS: &[Operation] = &[ListObjects, ListObjectsV2, ListObjectVersions];
+/// Operations that give a key a new object.
+const CREATIONS: &[Operation] = &[PutObject, CopyObject, CreateMultipartUpload, RenameObject];
 
+/// Some clients, such as ClickHouse, send the headers of their uploads with every request.
+const ELSEWHERE: Treatment = Harmless("other operations make nothing that it describes");
+
+/// The first row that has the operation and the name counts.
 pub const HEADERS: &[Row] = &[
     (&[], "Content-Length Content-MD5 x-amz-sdk-checksum-algorithm x-amz-expected-bucket-owner", Done),
     (&[], "x-amz-request-payer", Harmless("no request costs anything")),
@@ -56,12 +65,11 @@ pub const HEADERS: &[Row] = &[
         Done,
     ),
     (&[CreateBucket], "x-amz-object-ownership", Done),
-    (&[], "x-amz-acl", Only(&["private", "bucket-owner-full-control", "bucket-owner-read"])),
-    (&[], "x-amz-object-ownership", Only(&["BucketOwnerEnforced"])),
+    (&[RenameObject], "x-amz-acl", Only(&["private", "bucket-owner-full-control", "bucket-owner-read"])),
     (WRITES, "x-amz-storage-class", Only(&["STANDARD", "REDUCED_REDUNDANCY"])),
-    (&[], "x-amz-storage-class", Only(&["STANDARD"])),
+    (&[RenameObject], "x-amz-storage-class", Only(&["STANDARD"])),
     (
-        &[],
+        &[RenameObject],
         "x-amz-grant-full-control x-amz-grant-read x-amz-grant-read-acp x-amz-grant-write x-amz-grant-write-acp",
         Refused,
     ),
@@ -91,18 +99,16 @@ pub const HEADERS: &[Row] = &[
          x-amz-copy-source-server-side-encryption-customer-key-MD5",
         Done,
     ),
+    (READS, "x-amz-server-side-encryption", Invalid),
     (
-        &[],
-        "x-amz-server-side-encryption x-amz-server-side-encryption-aws-kms-key-id x-amz-server-side-encryption-bucket-key-enabled \
-         x-amz-server-side-encryption-context x-amz-server-side-encryption-customer-algorithm \
-         x-amz-server-side-encryption-customer-key x-amz-server-side-encryption-customer-key-MD5 \
-         x-amz-copy-source-server-side-encryption-customer-algorithm x-amz-copy-source-server-side-encryption-customer-key \
-         x-amz-copy-source-server-side-encryption-customer-key-MD5",
+        &[RenameObject],
+        "x-amz-server-side-encryption x-amz-server-side-encryption-aws-kms-key-id x-amz-server-side-encryption-context \
+         x-amz-object-lock-mode x-amz-object-lock-retain-until-date x-amz-object-lock-legal-hold",
         Refused,
     ),
-    (&[], "x-amz-write-offset-bytes x-amz-request-route x-amz-request-token", Refused),
+    (&[PutObject], "x-amz-write-offset-bytes", Refused),
     // Servers that support it unpack an uploaded archive.
-    (&[], "x-amz-meta-snowball-auto-extract", Only(&["false"])),
+    (WRITES, "x-amz-meta-snowball-auto-extract", Only(&["false"])),
     // Objects.
     (
         WRITES,
@@ -110,11 +116,8 @@ pub const HEADERS: &[Row] = &[
          x-amz-website-redirect-location x-amz-object-lock-mode x-amz-object-lock-retain-until-date x-amz-object-lock-legal-hold",
         Done,
     ),
-    (
-        WRITES,
-        "x-amz-object-lock-event-hold x-amz-object-lock-event-hold-duration-days x-amz-object-lock-event-hold-duration-years",
-        Refused,
-    ),
+    (CREATIONS, "x-amz-object-lock-event-hold", Only(&["OFF"])),
+    (CREATIONS, "x-amz-object-lock-event-hold-duration-days x-amz-object-lock-event-hold-duration-years", Refused),
     (
         &[PutObject, UploadPart, CompleteMultipartUpload],
         "x-amz-checksum-crc32 x-amz-checksum-crc32c x-amz-checksum-crc64nvme x-amz-checksum-md5 x-amz-checksum-sha1 \
@@ -164,6 +167,26 @@ pub const HEADERS: &[Row] = &[
         "x-amz-skip-destination-validation",
         Harmless("no test message is sent to a destination"),
     ),
+    // Headers of the rows above, in all other operations.
+    (
+        &[],
+        "x-amz-acl x-amz-grant-full-control x-amz-grant-read x-amz-grant-read-acp x-amz-grant-write x-amz-grant-write-acp \
+         x-amz-storage-class x-amz-object-ownership x-amz-object-attributes x-amz-object-annotation-directive \
+         x-amz-object-lock-mode x-amz-object-lock-retain-until-date x-amz-object-lock-legal-hold x-amz-object-lock-event-hold \
+         x-amz-object-lock-event-hold-duration-days x-amz-object-lock-event-hold-duration-years \
+         x-amz-bucket-object-lock-enabled x-amz-bucket-object-lock-token x-amz-bucket-namespace x-amz-bucket-region",
+        ELSEWHERE,
+    ),
+    (
+        &[],
+        "x-amz-server-side-encryption x-amz-server-side-encryption-aws-kms-key-id x-amz-server-side-encryption-bucket-key-enabled \
+         x-amz-server-side-encryption-context x-amz-server-side-encryption-customer-algorithm \
+         x-amz-server-side-encryption-customer-key x-amz-server-side-encryption-customer-key-MD5 \
+         x-amz-copy-source-server-side-encryption-customer-algorithm x-amz-copy-source-server-side-encryption-customer-key \
+         x-amz-copy-source-server-side-encryption-customer-key-MD5",
+        ELSEWHERE,
+    ),
+    (&[], "x-minio-extract", Only(&["false"])),
 ];
 
 /// Prefixes of headers that change what is stored, kept or deleted. They are refused unless `HEADERS` contains them, so
@@ -222,6 +245,8 @@ pub const PARAMETERS: &[Row] = &[
     (&[], "metadata", Harmless("`mc` reads the metadata where a listing has none")),
     (&[ListBuckets, ListObjects], "events replication-metrics max-directory-buckets", Refused),
     (READS, "lambdaArn", Refused),
+    // Ceph appends to the object, which a PUT would replace.
+    (&[PutObject], "append", Refused),
 ];
 
 /// An element, its supported child elements, and those that Amazon S3 supports but this server refuses, like all
@@ -240,6 +265,10 @@ pub fn check_headers(operation: Operation, headers: &HeaderMap) -> Result<()> {
         let is_refused = match treatment(operation, name) {
             Some(Done | Harmless(_)) => false,
             Some(Refused) => true,
+            Some(Invalid) => {
+                let message = format!("{name} header is not supported for this operation.");
+                return Err(S3Error::invalid_argument(message, name, &String::from_utf8_lossy(value.as_bytes())));
+            }
             Some(Only(values)) => !values.iter().any(|accepted| value == accepted),
             None => REFUSED_PREFIXES.iter().any(|beginning| name.starts_with(beginning)),
         };
@@ -290,13 +319,61 @@ pub fn check_parameters(operation: Operation, query: &Query) -> Result<()> {
     }
 }
 
-/// Checks a document, given its root.
-pub fn check_document(root: &Element) -> Result<()> {
-    let mut documents = Operation::TABLE.iter().filter_map(|row| row.document);
-    match documents.find(|elements| elements.first().is_some_and(|(name, ..)| *name == root.name)) {
-        Some(elements) => check_element(root, elements),
-        None => Err(S3Error::not_implemented(&format!("The document <{}>", root.name))),
+/// How a document says that a feature is off.
+#[derive(Clone, Copy, Debug)]
+pub enum Off {
+    /// The element has this text, and no children.
+    Text(&'static str),
+    /// The element has `<Status>Disabled</Status>`.
+    Disabled,
+}
+
+/// Parents and elements of features that are not supported. Clients write them out even if they are off.
+pub const ACCEPTED_IF_OFF: &[(&str, &str, Off)] = &[
+    ("VersioningConfiguration", "ExcludedPrefixes", Off::Text("")),
+    ("VersioningConfiguration", "ExcludeFolders", Off::Text("false")),
+    ("LoggingEnabled", "TargetGrants", Off::Text("")),
+    ("Retention", "EventHold", Off::Text("OFF")),
+    ("SourceSelectionCriteria", "SseKmsEncryptedObjects", Off::Disabled),
+    ("Destination", "ReplicationTime", Off::Disabled),
+    ("Destination", "Metrics", Off::Disabled),
+    ("Rule", "DeleteReplication", Off::Disabled),
+];
+
+/// Checks a document whose root should be named `name`, and removes the features that it turns off.
+/// Like Amazon S3, it takes other names, which SDKs derive from their types (`CompletedMultipartUpload`).
+pub fn check_document(root: &mut Element, name: &str) -> Result<()> {
+    let with_root = |name: &str| {
+        let mut documents = Operation::TABLE.iter().filter_map(|row| row.document);
+        documents.find(|elements| elements.first().is_some_and(|(root, ..)| *root == name))
+    };
+    let Some(elements @ [(_, taken, refused), ..]) = with_root(name) else {
+        return Err(S3Error::not_implemented(&format!("The document <{name}>")));
+    };
+    if root.name != name {
+        let is_known = |child: &Element| {
+            taken.split(' ').chain(refused.split(' ')).any(|name| name.trim_end_matches('*') == child.name)
+        };
+        // A document that was meant for something else must not replace a setting.
+        if with_root(&root.name).is_some() || !root.children.iter().all(is_known) {
+            return Err(malformed());
+        }
+        name.clone_into(&mut root.name);
     }
+    remove_features_that_are_off(root);
+    check_element(root, elements)
+}
+
+fn remove_features_that_are_off(parent: &mut Element) {
+    let is_off = |child: &Element| {
+        let row = ACCEPTED_IF_OFF.iter().find(|(of, name, _)| *of == parent.name && *name == child.name);
+        row.is_some_and(|(.., off)| match off {
+            Off::Text(text) => child.children.is_empty() && child.text.trim() == *text,
+            Off::Disabled => child.text("Status") == Some("Disabled"),
+        })
+    };
+    parent.children.retain(|child| !is_off(child));
+    parent.children.iter_mut().for_each(remove_features_that_are_off);
 }
 
 fn check_element(element: &Element, elements: &[DocumentElement]) -> Result<()> {

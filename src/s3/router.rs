@@ -2,7 +2,7 @@
 //! Owns: which query parameters select an operation, and which are ignored or refused. Does not own: authentication
 //! (auth), the other parameters (`request_fields`).
 //! Invariant: a sub-resource that is not in the table is refused with status 501 and never handled by another
-//! operation. Only plain reads of an object ignore unknown parameters.
+//! operation, except by a plain read of an object.
 
 pub mod operation;
 pub mod query;
@@ -81,7 +81,8 @@ fn verb_of(method: &Method) -> Result<Verb> {
 
 fn operation_of(verb: Verb, scope: Scope, query: &Query, headers: &HeaderMap) -> Result<Operation> {
     refuse_contradictions(query)?;
-    let mut sub_resources = query.iter().map(|(name, _)| name).filter(|name| is_sub_resource(name));
+    let mut sub_resources =
+        query.iter().filter(|(name, value)| selects_operation(scope, name, value)).map(|(name, _)| name);
     let sub_resource = sub_resources.next();
     if let (Some(first), Some(second)) = (sub_resource, sub_resources.find(|name| Some(*name) != sub_resource)) {
         let message = format!("Conflicting query string parameters: {first}, {second}");
@@ -138,18 +139,30 @@ fn is_sub_resource(name: &str) -> bool {
     Operation::TABLE.iter().any(|row| row.marker.sub_resource() == Some(name))
 }
 
+/// The sub-resource of a bucket is an application's own parameter if an object has it with a value (`location=seoul`).
+fn selects_operation(scope: Scope, name: &str, value: &str) -> bool {
+    let is_of_objects = |row: &Row| row.scope == Scope::Object && row.marker.sub_resource() == Some(name);
+    if scope == Scope::Object && !value.is_empty() {
+        Operation::TABLE.iter().any(is_of_objects)
+    } else {
+        is_sub_resource(name)
+    }
+}
+
 /// Returns whether a parameter belongs to a sub-resource, such as `id` in `?analytics&id=…`.
 fn goes_with_sub_resource(name: &str, query: &Query) -> bool {
     let is_second = |marker| matches!(marker, Marker::QueryWith(first, second) if second == name && query.has(first));
     Operation::TABLE.iter().any(|row| is_second(row.marker))
 }
 
-/// Refuses unknown parameters with status 501, with these exceptions:
-/// - Reads of objects ignore them, as in AWS, because web sites append versions to file names (`site.css?1628838452`).
-/// - Other reads ignore them if they have a value. Without a value, they are unknown sub-resources. Writes refuse both,
-///   because they might change what is written.
-/// - Names beginning with `x-` are reserved for clients (Amazon S3 User Guide, "Including additional information in
-///   access logs"), such as `x-id` and hoisted `X-Amz-*` headers.
+/// Applications add parameters of their own, which are passed over as in AWS. These are refused with status 501:
+/// - What could be an unknown sub-resource. Reads of objects ignore even that, because web sites append versions to file
+///   names (`site.css?v2`).
+/// - In a write, a header that only a presigned request of Version 4 can have in its query, and a misspelled parameter
+///   without which the write would replace or delete something else.
+///
+/// Names beginning with `x-` are reserved for clients (Amazon S3 User Guide, "Including additional information in access
+/// logs"), such as `x-id` and hoisted `X-Amz-*` headers.
 fn refuse_unknown_parameters(verb: Verb, scope: Scope, query: &Query) -> Result<()> {
     let only_reads = matches!(verb, Verb::Get | Verb::Head);
     if only_reads && scope == Scope::Object {
@@ -157,20 +170,27 @@ fn refuse_unknown_parameters(verb: Verb, scope: Scope, query: &Query) -> Result<
     }
     let is_presigned = query.has("X-Amz-Signature");
     for (name, value) in query.iter() {
-        if is_presigned && headers::hoisted::is_ordinary_header(name) {
-            continue;
-        }
+        let is_header = headers::hoisted::is_ordinary_header(name);
         let for_the_client = name.get(..2).is_some_and(|start| start.eq_ignore_ascii_case("x-"));
         let is_known =
             request_fields::is_parameter(name) || is_sub_resource(name) || goes_with_sub_resource(name, query);
-        if for_the_client || is_known {
+        if for_the_client || is_known || (is_presigned && is_header) {
             continue;
         }
-        if value.is_empty() || !only_reads {
+        let is_misspelled =
+            ["versionId", "uploadId", "partNumber"].iter().any(|known| known.eq_ignore_ascii_case(name));
+        let has_effect = !only_reads && (is_header || is_misspelled);
+        if has_effect || (value.is_empty() && could_be_sub_resource(name)) {
             return Err(S3Error::not_implemented(&format!("The sub-resource or parameter {name:?}")));
         }
     }
     Ok(())
+}
+
+/// Sub-resources are spelled like `policyStatus` or `object-lock`.
+fn could_be_sub_resource(name: &str) -> bool {
+    name.starts_with(|first: char| first.is_ascii_alphabetic())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
 }
 
 /// Returns whether a PUT is a copy. Presigned requests may have their `x-amz-*` headers in the query. Without this

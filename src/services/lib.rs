@@ -23,7 +23,7 @@ mod name;
 mod short_cache;
 
 pub use access::principal::Secret;
-pub use access::principal::{Principal, account_id, iam_arn, identity_arn, parse_account_id};
+pub use access::principal::{Principal, account_id, federated_user_arn, iam_arn, identity_arn, parse_account_id};
 pub use buckets::lifecycle::Expiry;
 pub use error::{BoxError, Error, ErrorKind, Result};
 pub use fresh::KeyPair;

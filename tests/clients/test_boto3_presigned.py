@@ -76,3 +76,8 @@ def test_form(s3, signer, fetch, bucket):
     status, answer, _ = fetch(post["url"], "POST", body, {"Content-Type": f"multipart/form-data; boundary={boundary}"})
     assert status == 201 and b"<Key>forms/jar.bin</Key>" in answer, answer
     assert s3.get_object(Bucket=bucket, Key="forms/jar.bin")["Body"].read() == data
+
+
+def test_the_refusal_of_signature_version_2_names_its_setting(fetch, endpoint, bucket):
+    status, body = fetch(f"{endpoint.url}/{bucket}", headers={"Authorization": f"AWS {endpoint.access_key}:c2ln"})[:2]
+    assert status == 400 and b"Please use AWS4-HMAC-SHA256." in body and b"s3.sigv2_headers" in body

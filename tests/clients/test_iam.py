@@ -205,3 +205,47 @@ def test_a_role_is_assumed_for_a_while(endpoint, s3, bucket, fetch):
     iam.delete_role(RoleName="reader")
     iam.delete_access_key(UserName="backup", AccessKeyId=key["AccessKeyId"])
     iam.delete_user(UserName="backup")
+
+
+def test_a_federated_user_may_do_what_its_caller_and_its_policies_allow(endpoint, s3, bucket):
+    iam = endpoint.boto3("iam")
+    iam.create_user(UserName="broker")
+    key = iam.create_access_key(UserName="broker")["AccessKey"]
+    broker = with_key(endpoint, key, "sts")
+    assert code_of(broker.get_federation_token, Name="bob") == "AccessDenied"
+    rights = [
+        {"Effect": "Allow", "Action": "sts:GetFederationToken", "Resource": "arn:aws:sts::000000000001:federated-user/b*"},
+        {"Effect": "Allow", "Action": ["s3:GetObject", "s3:PutObject"], "Resource": f"arn:aws:s3:::{bucket}/*"},
+    ]
+    iam.put_user_policy(UserName="broker", PolicyName="p", PolicyDocument=json.dumps({"Statement": rights}))
+    assert code_of(broker.get_federation_token, Name="ann") == "AccessDenied"
+    assert code_of(broker.get_federation_token, Name="bob", Tags=[{"Key": "a", "Value": "b"}]) == "AccessDenied"
+
+    own = {
+        "Effect": "Allow", "Action": "s3:*", "Resource": f"arn:aws:s3:::{bucket}/${{aws:userid}}",
+        "Condition": {"StringEquals": {"aws:PrincipalType": "FederatedUser"}},
+    }  # fmt: skip
+    token = broker.get_federation_token(Name="bob", Policy=json.dumps({"Version": "2012-10-17", "Statement": own}))
+    user = {"FederatedUserId": "000000000001:bob", "Arn": "arn:aws:sts::000000000001:federated-user/bob"}
+    assert token["FederatedUser"] == user
+    bob, sts = with_session(endpoint, token["Credentials"]), with_session(endpoint, token["Credentials"], "sts")
+    home = {"Bucket": bucket, "Key": user["FederatedUserId"]}
+    bob.put_object(**home, Body=b"jar")
+    assert code_of(bob.put_object, Bucket=bucket, Key="other") == "AccessDenied", "its policy does not allow it"
+    assert code_of(bob.delete_object, **home) == "AccessDenied", "its caller may not"
+    assert sts.get_caller_identity()["Arn"] == user["Arn"]
+    assert code_of(sts.get_federation_token, Name="bea") == "AccessDenied"
+
+    def federated(**policies):
+        return with_session(endpoint, endpoint.boto3("sts").get_federation_token(Name="bea", **policies)["Credentials"])
+
+    assert code_of(federated().get_object, **home) == "AccessDenied"
+    reader = federated(PolicyArns=[{"arn": "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess"}])
+    assert reader.get_object(**home)["Body"].read() == b"jar"
+    assert code_of(reader.put_object, **home) == "AccessDenied"
+    assert code_of(federated, PolicyArns=[{"arn": "arn:aws:iam::000000000001:policy/missing"}]) == "NoSuchEntity"
+
+    iam.delete_access_key(UserName="broker", AccessKeyId=key["AccessKeyId"])
+    assert code_of(bob.get_object, **home) == "InvalidAccessKeyId"
+    iam.delete_user_policy(UserName="broker", PolicyName="p")
+    iam.delete_user(UserName="broker")

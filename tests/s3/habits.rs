@@ -100,3 +100,36 @@ async fn the_tail_of_an_empty_object_is_empty() {
     let got = send(Proof::Header, "GET", format!("/{bucket}/empty"), &[], &[("range", "bytes=0-")]).await;
     assert_eq!(got.status, 416);
 }
+
+/// Java writes a day of one digit, and PHP a numeric zone.
+#[tokio::test]
+async fn a_condition_holds_however_its_date_is_written() {
+    let (client, bucket) = test_bucket().await;
+    client.put_object().bucket(&bucket).key("k").send().await.unwrap();
+    let source = format!("{bucket}/k");
+    for long_ago in ["Tue, 3 Mar 2020 10:00:00 GMT", "Tue, 03 Mar 2020 10:00:00 +0000", "2020-03-03T10:00:00.000Z"] {
+        let got = send(Proof::Header, "GET", format!("/{source}"), &[], &[("if-unmodified-since", long_ago)]).await;
+        assert_eq!(got.status, 412, "{long_ago}");
+        let headers = [("x-amz-copy-source", source.as_str()), ("x-amz-copy-source-if-unmodified-since", long_ago)];
+        assert_eq!(
+            send(Proof::Header, "PUT", format!("/{bucket}/copy"), &[], &headers).await.status,
+            412,
+            "{long_ago}"
+        );
+    }
+}
+
+/// ClickHouse sends the key of its objects with every request.
+#[tokio::test]
+async fn a_customer_key_is_passed_over_by_listings_and_deletes() {
+    let (client, bucket) = test_bucket().await;
+    client.put_object().bucket(&bucket).key("k").send().await.unwrap();
+    let key = [
+        ("x-amz-server-side-encryption-customer-algorithm", "AES256"),
+        ("x-amz-server-side-encryption-customer-key", "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="),
+        ("x-amz-server-side-encryption-customer-key-md5", "cLyPS3KoaSFGi/joRB3OUQ=="),
+    ];
+    assert_eq!(send(Proof::Header, "GET", format!("/{bucket}"), &[("list-type", "2")], &key).await.status, 200);
+    assert_eq!(send(Proof::Header, "DELETE", format!("/{bucket}/k"), &[], &key).await.status, 204);
+    assert_eq!(client.list_objects_v2().bucket(&bucket).send().await.unwrap().key_count(), Some(0));
+}

@@ -88,7 +88,7 @@ async fn what_is_not_done_is_refused() {
             requests.push((format!("{}: ?{name}", row.operation.name()), request));
         }
     }
-    assert!(requests.len() > 1000, "{}", requests.len());
+    assert!(requests.len() > 400, "{}", requests.len());
 
     let mut connection = Connection::new(world.server.address);
     let mut taken = Vec::new();

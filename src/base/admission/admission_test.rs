@@ -32,6 +32,7 @@ const LONG: Duration = Duration::from_secs(4);
 /// A connection on which nothing has moved since it was opened.
 struct Line {
     waiting: AtomicUsize,
+    last_work: parking_lot::Mutex<Option<Instant>>,
     share: ConnectionShare,
     opened: Instant,
     is_idle: bool,
@@ -41,7 +42,7 @@ struct Line {
 impl Default for Line {
     fn default() -> Self {
         let (waiting, share, is_closed) = Default::default();
-        Self { waiting, share, opened: Instant::now(), is_idle: false, is_closed }
+        Self { waiting, last_work: None.into(), share, opened: Instant::now(), is_idle: false, is_closed }
     }
 }
 
@@ -52,6 +53,10 @@ impl Connection for Line {
 
     fn wait_ends(&self) {
         self.waiting.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    fn note_work(&self) {
+        *self.last_work.lock() = Some(Instant::now());
     }
 
     fn share(&self) -> &ConnectionShare {
@@ -379,4 +384,13 @@ fn requests_that_wait_leave_half_of_few_connections_to_others() {
     let admission = Admission::new(&GatewayConfig::default(), count(8), shares);
     let wait = |user| admission.admit(Arc::<Line>::default(), ARRIVAL).unwrap().wait(UserId(user)).ok();
     assert_eq!((1..=8).filter_map(wait).collect::<Vec<_>>().len(), 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_copy_is_no_stall() {
+    let line = Arc::<Line>::default();
+    let slot = admission(1, 1, 1).admit(line.clone(), ARRIVAL);
+    let copy = Box::pin(tokio::time::sleep(Duration::from_secs(600)));
+    holding(slot, ticket::keeping_connection(copy)).await;
+    assert!(line.last_work.lock().unwrap().elapsed() < Duration::from_secs(1));
 }

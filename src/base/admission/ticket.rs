@@ -5,6 +5,7 @@
 mod waits;
 
 use std::net::{IpAddr, Ipv6Addr};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -27,6 +28,8 @@ const INCLUDED_BYTES: u64 = 128 << 10;
 const DOCUMENT_FACTOR: u64 = 4;
 /// An upload is in memory with its parity, or with its encrypted form.
 const UPLOAD_FACTOR: u64 = 2;
+/// Well below any useful `gateway.stall_timeout`.
+const WORK_NOTED_EVERY: Duration = Duration::from_millis(250);
 
 task_local! {
     static CURRENT: Option<RequestSlot>;
@@ -113,6 +116,17 @@ pub fn holding<F: Future>(slot: Option<RequestSlot>, answering: F) -> impl Futur
 /// For a part of the request that runs in a task of its own, or while the response is sent.
 pub fn still_holding<F: Future>(part: F) -> impl Future<Output = F::Output> {
     holding(current(), part)
+}
+
+/// Runs work during which no bytes pass the connection, such as a copy. The connection does not count as stalled meanwhile.
+pub async fn keeping_connection<F: Future>(mut work: Pin<Box<F>>) -> F::Output {
+    let Some(slot) = current() else { return work.await };
+    loop {
+        match tokio::time::timeout(WORK_NOTED_EVERY, &mut work).await {
+            Ok(outcome) => return outcome,
+            Err(_still_working) => slot.0.connection.note_work(),
+        }
+    }
 }
 
 fn current() -> Option<RequestSlot> {

@@ -1,6 +1,8 @@
 //! Timestamps: the three formats of S3. All are truncated to seconds, as in AWS, so that `Last-Modified`, listings and
 //! date conditions agree.
 
+mod spellings;
+
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use time::OffsetDateTime;
@@ -24,10 +26,24 @@ pub fn http_date(unix_ms: u64) -> String {
     httpdate::fmt_http_date(UNIX_EPOCH + since_epoch(unix_ms))
 }
 
-/// Parses the three formats that RFC 9110 requires. Returns seconds.
+/// Parses the three formats that RFC 9110 requires, and the deviations of clients. Returns seconds, and 0 before 1970.
 pub fn parse_http_date(text: &str) -> Option<u64> {
-    let time = httpdate::parse_http_date(text.trim()).ok()?;
-    Some(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs())
+    spellings::parse_with_month_name(text).map(seconds_since_epoch)
+}
+
+/// Parses a date of HTTP or of ISO 8601, because clients of S3 mix them up. Returns seconds, and 0 before 1970.
+pub fn parse_date(text: &str) -> Option<u64> {
+    spellings::parse(text).map(seconds_since_epoch)
+}
+
+/// Like `parse_date`, for a time that must not come early: a begun second counts.
+pub fn parse_date_rounding_up(text: &str) -> Option<u64> {
+    let time = spellings::parse(text)?;
+    Some(seconds_since_epoch(time) + u64::from(time.nanosecond() > 0))
+}
+
+fn seconds_since_epoch(time: OffsetDateTime) -> u64 {
+    u64::try_from(time.unix_timestamp()).unwrap_or(0)
 }
 
 /// Returns a date like `2009-10-12T17:50:30.000Z`, for XML.

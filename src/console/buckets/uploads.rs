@@ -21,6 +21,7 @@ use onggi_drive::error::DriveError;
 use onggi_drive::operations::{resume_upload, upload as of_drive};
 use onggi_drive::request;
 use onggi_drive::text_form::UploadRange;
+use onggi_s3::authorize;
 use onggi_s3::bucket::logging;
 use onggi_s3::checksum::request::{BodyChecksum, content_md5};
 use onggi_s3::object::new_object::NewObject;
@@ -234,6 +235,10 @@ impl Session {
         Ok(UploadTarget { target, upload: upload_id(upload)? })
     }
 
+    fn condition(&self) -> WriteCondition {
+        if self.new { WriteCondition::MustNotExist } else { WriteCondition::None }
+    }
+
     /// Returns the number of the part that a piece becomes.
     fn part_of(&self, piece: &RangeInclusive<u64>) -> Option<u16> {
         let (first, end) = (*piece.start(), piece.end() + 1);
@@ -278,7 +283,8 @@ pub async fn resume(
     let (head, body) = request.into_parts();
     let target = session.target(&bucket, &upload)?;
     let said = [("uploadId", upload.as_str())];
-    let principal = user.admit(&api, Operation::UploadPart, s3_target(&target.target), &said).await?.principal;
+    let Admission { principal, restricted, .. } =
+        user.admit(&api, Operation::UploadPart, s3_target(&target.target), &said).await?;
     let range = request::text(&head.headers, CONTENT_RANGE.as_str()).and_then(UploadRange::parse);
     match range {
         None => {
@@ -300,6 +306,7 @@ pub async fn resume(
     if api.services().multipart.find(&principal, &target).await?.is_some() {
         logging::unlogged(user.admit(&api, Operation::ListParts, s3_target(&target.target), &said)).await?;
     }
+    authorize::decide_completion(api.services(), restricted.as_ref(), &session.condition())?;
     finish(api.services(), &principal, &session, target).await
 }
 
@@ -325,7 +332,7 @@ async fn finish(
         checksum: None,
         checksum_type: None,
         expected_bytes: Some(session.size),
-        condition: if session.new { WriteCondition::MustNotExist } else { WriteCondition::None },
+        condition: session.condition(),
         customer_key: None,
     };
     services.multipart.complete(principal, target, options).await?;

@@ -8,12 +8,10 @@ use std::time::SystemTime;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use onggi_base::admission::ticket;
-use onggi_base::http::timestamp::unix_seconds;
+use onggi_base::http::timestamp::{parse_date, unix_seconds};
 use onggi_services::BucketName;
 use onggi_services::accounts::identity::SESSION_KEY_PREFIX;
 use serde_json::Value;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::auth::post_form::PostForm;
 use crate::auth::signature::{check_algorithm, matches, mismatch};
@@ -86,9 +84,7 @@ impl<'a> FormProof<'a> {
         }
         match (form.get("awsaccesskeyid"), form.get("signature")) {
             (Some(access_key), Some(signature)) if sigv2_allowed => Ok(Self::V2 { access_key, signature }),
-            (Some(_), Some(_)) => Err(S3Error::invalid_request(
-                "The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256.",
-            )),
+            (Some(_), Some(_)) => Err(sigv2::turned_off("s3.sigv2")),
             (None, Some(_)) => Err(missing_field("AWSAccessKeyId")),
             (_, None) => Err(missing_field("X-Amz-Signature")),
         }
@@ -131,8 +127,7 @@ impl PostPolicy {
         // The parser accepts other separators, but AWS only accepts `T`.
         let has_separator = |text: &&str| text.as_bytes().get(10) == Some(&b'T');
         let expires = policy.get("expiration").and_then(Value::as_str).filter(has_separator);
-        let expires = expires.and_then(|text| OffsetDateTime::parse(text, &Rfc3339).ok());
-        let expires = expires.and_then(|time| u64::try_from(time.unix_timestamp()).ok());
+        let expires = expires.and_then(parse_date);
         let list = policy.get("conditions").and_then(Value::as_array);
         let mut parsed = Self {
             expires: expires.ok_or_else(|| invalid("Invalid 'expiration' value"))?,

@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
-use onggi_base::http::timestamp::{parse_http_date, unix_seconds};
+use onggi_base::http::timestamp::{parse_date, unix_seconds};
 
 use crate::auth::signature::{hmac_sha1, matches, mismatch};
 use crate::auth::sigv4::expired;
@@ -58,12 +58,22 @@ pub const SIGNED_PARAMETERS: &[&str] = &[
     "website",
 ];
 
+pub const UNSUPPORTED: &str =
+    "The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256.";
+
 pub struct ProofV2 {
     access_key: String,
     signature: String,
     /// The signed time: `Expires` of the query, or the header `Date`. Empty beside `x-amz-date`.
     time: String,
     is_in_query: bool,
+}
+
+/// Refuses Version 2 where `setting` would allow it. Clients recognize the first two sentences, which are those of AWS.
+pub fn turned_off(setting: &str) -> S3Error {
+    S3Error::invalid_request(format!(
+        "{UNSUPPORTED} An operator can allow Signature Version 2 with the setting {setting}."
+    ))
 }
 
 /// Returns `KEY:SIGNATURE`.
@@ -80,8 +90,7 @@ impl ProofV2 {
         };
         let text = |name: &str| request.headers.get(name).and_then(|value| value.to_str().ok());
         let (amz_date, date) = (text("x-amz-date"), text("date"));
-        // s3cmd writes the zone as a number.
-        let signed_s = amz_date.or(date).and_then(|date| parse_http_date(&date.replace("+0000", "GMT")));
+        let signed_s = amz_date.or(date).and_then(parse_date);
         let signed_s = signed_s
             .ok_or_else(|| S3Error::access_denied("AWS authentication requires a valid Date or x-amz-date header"))?;
         if unix_seconds(request.now).abs_diff(signed_s) > CLOCK_SKEW_MAX.as_secs() {
@@ -94,9 +103,7 @@ impl ProofV2 {
 
     pub fn in_query(request: &SignedRequest<'_>, options: &AuthOptions) -> Result<Self> {
         if !options.sigv2_presigned {
-            let message =
-                "The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256.";
-            return Err(S3Error::invalid_request(message));
+            return Err(turned_off("s3.sigv2"));
         }
         let parameter = |name: &str| {
             request.query.get(name).filter(|value| !value.is_empty()).map(str::to_owned).ok_or_else(|| {

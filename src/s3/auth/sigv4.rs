@@ -3,13 +3,13 @@
 
 use http::HeaderMap;
 use http::header::{AUTHORIZATION, DATE};
-use onggi_base::http::timestamp::{iso_8601, parse_http_date, parse_iso_8601_basic, unix_seconds};
+use onggi_base::http::timestamp::{iso_8601, parse_date, parse_iso_8601_basic, unix_seconds};
 use time::OffsetDateTime;
 use time::macros::format_description;
 
 use crate::auth::body::UNSIGNED_PAYLOAD;
 use crate::auth::signature::{ProofV4, check_algorithm, require_signed, signed_header_names};
-use crate::auth::{AuthOptions, CLOCK_SKEW_MAX, SignedRequest};
+use crate::auth::{AuthOptions, CLOCK_SKEW_MAX, SignedRequest, sigv2};
 use crate::error::{ErrorCode, Result, S3Error};
 
 impl ProofV4 {
@@ -55,8 +55,7 @@ impl ProofV4 {
 fn fields_of(authorization: &str) -> Result<Vec<(&str, &str)>> {
     let (algorithm, rest) = authorization.trim().split_once(' ').unwrap_or((authorization, ""));
     if algorithm == "AWS" {
-        let message = "The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256.";
-        return Err(S3Error::invalid_request(message));
+        return Err(S3Error::invalid_request(sigv2::UNSUPPORTED));
     }
     check_algorithm(algorithm)?;
     let fields = rest.split(',').filter_map(|field| field.trim().split_once('='));
@@ -65,14 +64,14 @@ fn fields_of(authorization: &str) -> Result<Vec<(&str, &str)>> {
 
 /// Returns the signed time from `x-amz-date`, or else from `Date`, with the same in Unix seconds.
 fn request_time(headers: &HeaderMap) -> Result<(String, u64)> {
-    let text = |value: Option<&http::HeaderValue>| value.and_then(|value| value.to_str().ok()).map(str::to_owned);
-    let time = match text(headers.get("x-amz-date")) {
-        Some(amz_date) => parse_iso_8601_basic(&amz_date).map(|unix| (amz_date, unix)),
-        None => text(headers.get(DATE)).and_then(|date| {
-            let unix = parse_iso_8601_basic(&date).or_else(|| parse_http_date(&date))?;
+    let text = headers.get("x-amz-date").or(headers.get(DATE)).and_then(|value| value.to_str().ok());
+    let time = text.and_then(|text| match parse_iso_8601_basic(text) {
+        Some(unix) => Some((text.to_owned(), unix)),
+        None => {
+            let unix = parse_date(text)?;
             Some((iso_8601_basic(unix)?, unix))
-        }),
-    };
+        }
+    });
     time.ok_or_else(|| S3Error::access_denied("AWS authentication requires a valid Date or x-amz-date header"))
 }
 

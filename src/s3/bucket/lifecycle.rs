@@ -5,7 +5,7 @@
 //! Invariant: a rule is returned with all its elements and in the same version, because Terraform compares it.
 
 use http::{HeaderMap, HeaderName, StatusCode};
-use onggi_base::http::timestamp::{self, iso_8601, parse_iso_8601};
+use onggi_base::http::timestamp::{self, iso_8601, parse_date_rounding_up};
 use onggi_base::http::xml_writer::XmlWriter;
 use onggi_cluster::metadata::lifecycle::{
     Expiration, FilterForm, LifecycleFilter, LifecycleRule, NoncurrentExpiration, SmallObjects,
@@ -140,7 +140,7 @@ fn parse_expiration(expiration: &Element) -> Result<Expiration> {
     let text = only.text.trim();
     match only.name.as_str() {
         "Days" => Ok(Expiration::Days(parse_count(only, "Expiration", DAYS_MAX)?)),
-        "Date" => match parse_iso_8601(text).ok_or_else(malformed)? {
+        "Date" => match parse_date_rounding_up(text).ok_or_else(malformed)? {
             midnight if midnight % DAY_S == 0 => Ok(Expiration::Date(midnight * 1000)),
             _ => Err(S3Error::invalid_argument("'Date' must be at midnight GMT", "Date", text)),
         },

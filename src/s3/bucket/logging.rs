@@ -509,7 +509,7 @@ mod tests {
             parse_status(document.as_bytes()).unwrap_err().code
         };
         assert_eq!(code("<TargetBucket>b</TargetBucket>"), ErrorCode::MalformedXML);
-        assert_eq!(code("<TargetGrants/>"), ErrorCode::NotImplemented);
+        assert_eq!(code("<TargetGrants><Grant/></TargetGrants>"), ErrorCode::NotImplemented);
     }
 
     #[test]

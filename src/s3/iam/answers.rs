@@ -29,6 +29,13 @@ pub enum Content {
         id: String,
         bearer: Option<WebIdentity>,
     },
+    FederatedSession {
+        credentials: TemporaryCredentials,
+        arn: String,
+        id: String,
+        /// How much of its limit the policy of the session takes.
+        packed_percent: usize,
+    },
     Identity(Principal),
     Owner(Principal),
     User(Principal, Listed),
@@ -78,14 +85,9 @@ impl Content {
     pub fn write(self, xml: &mut XmlWriter) {
         match self {
             Self::Identity(caller) => {
-                let account = account_id(caller.user);
                 xml.text("Arn", &caller.arn());
-                let id = caller.identity().map(|identity| match &identity.session {
-                    Some(session) => format!("{}:{session}", identity.id),
-                    None => identity.id.clone(),
-                });
-                xml.text("UserId", id.as_ref().unwrap_or(&account));
-                xml.text("Account", &account);
+                xml.text("UserId", &caller.unique_id());
+                xml.text("Account", &account_id(caller.user));
             }
             Self::Owner(caller) => xml.nest("User", |xml| {
                 xml.text("Path", "/");
@@ -103,6 +105,14 @@ impl Content {
                 write_next(xml, page.next.as_deref());
             }
             Self::Session(credentials) => write_credentials(xml, &credentials),
+            Self::FederatedSession { credentials, arn, id, packed_percent } => {
+                write_credentials(xml, &credentials);
+                xml.nest("FederatedUser", |xml| {
+                    xml.text("FederatedUserId", &id);
+                    xml.text("Arn", &arn);
+                });
+                xml.number("PackedPolicySize", packed_percent);
+            }
             Self::RoleSession { credentials, arn, id, bearer } => {
                 if let Some(bearer) = bearer {
                     xml.text("SubjectFromWebIdentityToken", bearer.claims.subject());

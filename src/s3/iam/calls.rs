@@ -44,6 +44,7 @@ impl Service {
 const CALLS: &[(&str, Service, &[&str])] = &[
     ("GetCallerIdentity", Service::Sts, &[]),
     ("GetSessionToken", Service::Sts, &["DurationSeconds"]),
+    ("GetFederationToken", Service::Sts, &["Name", "DurationSeconds", "Policy", "PolicyArns.", "Tags."]),
     (
         "AssumeRole",
         Service::Sts,
@@ -193,7 +194,8 @@ impl Call {
             };
             matches!(name, "Action" | "Version") || PAGES.contains(&name) || parameters.iter().any(is_one)
         };
-        if let Some((unknown, _)) = form.iter().find(|(name, _)| !is_known(name)) {
+        // SDKs send empty lists and texts, which ask for nothing.
+        if let Some((unknown, _)) = form.iter().find(|(name, value)| !is_known(name) && !value.is_empty()) {
             let message = format!("The parameter {unknown} of {action} is not implemented");
             return Err(Fault::new(StatusCode::NOT_IMPLEMENTED, "NotImplemented", message));
         }
@@ -214,6 +216,7 @@ impl Call {
         let caller = sender.principal.as_ref().ok_or_else(|| Fault::denied("Calls of STS must be signed"))?;
         match self.action {
             "GetSessionToken" => self.session(services, caller),
+            "GetFederationToken" => self.federate(services, sender, caller).await,
             "AssumeRole" => self.assume_role(services, sender, caller).await,
             _ => Ok(Content::Identity(caller.clone())),
         }
@@ -221,7 +224,8 @@ impl Call {
 
     /// Runs a call of IAM.
     pub async fn run(&self, services: &Services, caller: &Principal) -> Result<Option<Content>> {
-        let asks_for_itself = self.action == "GetUser" && self.form.get("UserName").is_none();
+        let asks_for_itself =
+            self.action == "GetUser" && self.form.get("UserName").is_none() && caller.federated_user().is_none();
         if caller.limits.is_some() && !asks_for_itself {
             return Err(Fault::denied("A limited access key cannot manage IAM users"));
         }
@@ -322,17 +326,8 @@ impl Call {
         }
     }
 
-    /// Returns the stored name of the policy with the ARN. The path does not matter, because names are unique.
     fn managed_policy(&self, caller: &Principal) -> Result<String> {
-        let named = self.required("PolicyArn")?.strip_prefix("arn:aws:iam::");
-        let named = named.and_then(|rest| rest.split_once(":policy/"));
-        let (account, path) = named.ok_or_else(|| Fault::invalid("PolicyArn is not the ARN of a policy"))?;
-        let name = path.rsplit('/').next().unwrap_or(path);
-        match account {
-            "aws" if built_in_policy(name).is_some() => Ok(format!("{BUILT_IN_POLICY}{name}")),
-            account if parse_account_id(account) == Some(caller.user) => Ok(format!("{MANAGED_POLICY}{name}")),
-            _ => Err(Fault::new(StatusCode::NOT_FOUND, "NoSuchEntity", "There is no such policy")),
-        }
+        stored_policy_name(self.required("PolicyArn")?, caller)
     }
 
     fn new_user(&self, caller: &Principal) -> Result<NewIamUser> {
@@ -451,6 +446,22 @@ impl Call {
         let (user, action) = (&caller.name, self.action);
         tracing::info!(target: "onggi::audit", %user, action, iam_user, "IAM changed");
     }
+}
+
+/// Returns the stored name of the policy with the ARN. The path does not matter, because names are unique.
+fn stored_policy_name(arn: &str, caller: &Principal) -> Result<String> {
+    let named = arn.strip_prefix("arn:aws:iam::").and_then(|rest| rest.split_once(":policy/"));
+    let (account, path) = named.ok_or_else(|| Fault::invalid("PolicyArn is not the ARN of a policy"))?;
+    let name = path.rsplit('/').next().unwrap_or(path);
+    match account {
+        "aws" if built_in_policy(name).is_some() => Ok(format!("{BUILT_IN_POLICY}{name}")),
+        account if parse_account_id(account) == Some(caller.user) => Ok(format!("{MANAGED_POLICY}{name}")),
+        _ => Err(no_such_policy()),
+    }
+}
+
+fn no_such_policy() -> Fault {
+    Fault::new(StatusCode::NOT_FOUND, "NoSuchEntity", "There is no such policy")
 }
 
 fn no_such_key() -> Fault {

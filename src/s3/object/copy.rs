@@ -1,6 +1,9 @@
 //! CopyObject, UploadPartCopy, and how requests name the object to copy.
+//! Invariant: a response begins when its outcome is known. Amazon S3 may send status 200 and white space before that, but
+//! here the commit decides the version id and the conditions, so an early response would lack headers or its true status.
 
 use http::{HeaderMap, HeaderName};
+use onggi_base::admission::ticket;
 use onggi_base::http::etag;
 use onggi_base::http::timestamp::iso_8601;
 use onggi_base::http::xml_writer::XmlWriter;
@@ -30,7 +33,7 @@ use crate::request::Request;
 use crate::router::query::{Query, decode_form};
 use crate::router::target::check_key;
 use crate::xml::write_checksum;
-use crate::{authorize, headers, keep_alive, object_lock, owner};
+use crate::{authorize, headers, object_lock, owner};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct CopySource {
@@ -128,8 +131,7 @@ const COPY_SOURCE_VERSION_ID: HeaderName = HeaderName::from_static("x-amz-copy-s
 const SOURCE_BYTES_MAX: u64 = 5 * 1024 * 1024 * 1024;
 
 pub async fn copy_object(services: &Services, request: Request) -> Result<Reply> {
-    let services = services.clone();
-    keep_alive::keep_alive(request.id.clone(), async move { copy(&services, &request).await }).await
+    ticket::keeping_connection(Box::pin(copy(services, &request))).await
 }
 
 async fn copy(services: &Services, request: &Request) -> Result<Reply> {
@@ -182,7 +184,8 @@ pub async fn admit_copy(
 ) -> Result<Option<Acl>> {
     let CopyOptions { tags, lock, condition, encryption, redirect, .. } = options;
     let tags = tags.as_ref().unwrap_or(&source.object.tags);
-    let new = NewObject { tags, lock: *lock, condition, encryption, redirect: redirect.as_deref(), facts };
+    let new =
+        NewObject { tags, lock: *lock, condition: Some(condition), encryption, redirect: redirect.as_deref(), facts };
     let acl = new.admit(services, (principal, restricted), &target.bucket, headers).await?;
     let keeps_key = *encryption == Encryption::None
         && source.is_of(principal)
@@ -289,8 +292,7 @@ pub(crate) fn write_source_version(reply: &mut Reply, source: &FoundObject) {
 const PART_BYTES_MAX: u64 = 5 * 1024 * 1024 * 1024;
 
 pub async fn upload_part_copy(services: &Services, request: Request) -> Result<Reply> {
-    let services = services.clone();
-    keep_alive::keep_alive(request.id.clone(), async move { copy_part(&services, &request).await }).await
+    ticket::keeping_connection(Box::pin(copy_part(services, &request))).await
 }
 
 async fn copy_part(services: &Services, request: &Request) -> Result<Reply> {

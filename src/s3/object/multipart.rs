@@ -3,7 +3,7 @@
 use http::header::ETAG;
 use http::{HeaderName, StatusCode};
 use onggi_base::http::etag;
-use onggi_base::http::timestamp::{iso_8601, parse_http_date};
+use onggi_base::http::timestamp::{iso_8601, parse_date};
 use onggi_base::http::xml_writer::XmlWriter;
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::object::{Checksum, ChecksumAlgorithm, ChecksumType, ETag, StorageClass};
@@ -28,14 +28,15 @@ use crate::request_body::DocumentProof;
 use crate::request_fields::Document;
 use crate::xml::reader::{Element, malformed, parse};
 use crate::xml::{KeyEncoding, Owner, write_checksum, write_checksum_kind};
-use crate::{authorize, conditional, headers, keep_alive, object_lock, owner};
+use crate::{authorize, conditional, headers, object_lock, owner};
 
+/// Clients that resume an upload send the parts as ListParts has returned them. The ETag alone identifies a part.
 pub const DOCUMENT: Document = &[
     ("CompleteMultipartUpload", "Part*", ""),
     (
         "Part",
         "PartNumber ETag ChecksumCRC32 ChecksumCRC32C ChecksumCRC64NVME ChecksumMD5 ChecksumSHA1 ChecksumSHA256 ChecksumSHA512 \
-         ChecksumXXHASH3 ChecksumXXHASH64 ChecksumXXHASH128",
+         ChecksumXXHASH3 ChecksumXXHASH64 ChecksumXXHASH128 LastModified Size",
         "",
     ),
 ];
@@ -231,27 +232,23 @@ pub async fn complete_multipart_upload(services: &Services, request: Request) ->
     let parts = parse_complete(&document)?;
 
     let options = CompleteOptions { customer_key, parts, checksum, checksum_type, expected_bytes, condition };
-    let (services, principal, bucket_url) = (services.clone(), request.principal, request.bucket_url);
-    let work = async move {
-        let object = target.target.clone();
-        let Written { object: written, expiry, encryption, alias } =
-            services.multipart.complete(&principal, target, options).await.map_err(encryption::of_copy_or_part)?;
-        let path = KeyEncoding::Url.encode(object.key.as_str());
-        let document = Completed {
-            location: &format!("{bucket_url}/{path}"),
-            bucket: object.bucket.as_str(),
-            key: object.key.as_str(),
-            etag: &written.etag,
-            checksum: written.checksum.as_ref(),
-        };
-        let mut reply = reply::xml(document.to_xml());
-        write_new_version(reply.headers_mut(), &written);
-        origin::write_alias(alias, reply.headers_mut());
-        lifecycle::write(expiry.as_ref(), reply.headers_mut());
-        encryption::write(&encryption, reply.headers_mut());
-        Ok(reply)
+    let object = target.target.clone();
+    let completed = services.multipart.complete(&request.principal, target, options).await;
+    let Written { object: written, expiry, encryption, alias } = completed.map_err(encryption::of_copy_or_part)?;
+    let path = KeyEncoding::Url.encode(object.key.as_str());
+    let document = Completed {
+        location: &format!("{}/{path}", request.bucket_url),
+        bucket: object.bucket.as_str(),
+        key: object.key.as_str(),
+        etag: &written.etag,
+        checksum: written.checksum.as_ref(),
     };
-    keep_alive::keep_alive(request.id, work).await
+    let mut reply = reply::xml(document.to_xml());
+    write_new_version(reply.headers_mut(), &written);
+    origin::write_alias(alias, reply.headers_mut());
+    lifecycle::write(expiry.as_ref(), reply.headers_mut());
+    encryption::write(&encryption, reply.headers_mut());
+    Ok(reply)
 }
 
 const IF_INITIATED: &str = "x-amz-if-match-initiated-time";
@@ -273,7 +270,7 @@ async fn abort(services: &Services, request: &Request, initiated_s: Option<u64>)
 fn initiated_s(request: &Request) -> Result<Option<u64>> {
     let Some(text) = request.header(IF_INITIATED).filter(|text| !text.is_empty()) else { return Ok(None) };
     let invalid = || S3Error::invalid_argument("The header must be an HTTP date.", IF_INITIATED, text);
-    parse_http_date(text).ok_or_else(invalid).map(Some)
+    parse_date(text).ok_or_else(invalid).map(Some)
 }
 
 pub async fn list_parts(services: &Services, request: Request) -> Result<Reply> {

@@ -21,7 +21,8 @@ use onggi_services::{BucketName, Principal, Services};
 pub struct NewObject<'a> {
     pub tags: &'a Pairs,
     pub lock: ObjectLock,
-    pub condition: &'a WriteCondition,
+    /// `None` for the beginning of an upload, whose completion has the condition.
+    pub condition: Option<&'a WriteCondition>,
     pub encryption: &'a Encryption,
     pub redirect: Option<&'a str>,
     /// Those of a copy.
@@ -32,13 +33,13 @@ impl<'a> NewObject<'a> {
     pub fn of_put(options: &'a PutOptions) -> Self {
         let PutOptions { tags, lock, condition, encryption, headers, .. } = options;
         let redirect = headers.website_redirect_location.as_deref();
-        Self { tags, lock: *lock, condition, encryption, redirect, facts: Facts::default() }
+        Self { tags, lock: *lock, condition: Some(condition), encryption, redirect, facts: Facts::default() }
     }
 
     pub fn of_upload(options: &'a CreateOptions) -> Self {
         let CreateOptions { tags, lock, encryption, headers, .. } = options;
         let redirect = headers.website_redirect_location.as_deref();
-        Self { tags, lock: *lock, condition: &WriteCondition::None, encryption, redirect, facts: Facts::default() }
+        Self { tags, lock: *lock, condition: None, encryption, redirect, facts: Facts::default() }
     }
 
     /// Decides all accesses of the write, and returns the ACL of the object. `headers` name that, and the storage class. With
@@ -55,6 +56,8 @@ impl<'a> NewObject<'a> {
         };
         let asked = acl::from_headers(headers, &restricted.access)?;
         acl::add_facts(&mut self.facts, asked.as_ref());
+        let condition = self.condition.unwrap_or(&WriteCondition::None);
+        condition_keys::add_write(&mut self.facts, self.condition.is_some(), condition);
         condition_keys::add_new_tags(&mut self.facts, self.tags);
         condition_keys::add_lock(&mut self.facts, self.lock);
         condition_keys::add_encryption(&mut self.facts, self.encryption, encryption::names_key(headers));
@@ -78,7 +81,7 @@ impl<'a> NewObject<'a> {
             services,
             (principal, Some(restricted)),
             (&write, VersionSelector::Latest),
-            self.condition,
+            condition,
         )
         .await?;
         encryption::require_for_new(Some(restricted), self.encryption)?;

@@ -80,7 +80,7 @@ fn if_range_holds(request: &Request, found: &FoundObject) -> bool {
     let Some(text) = request.headers.get(IF_RANGE).and_then(|value| value.to_str().ok()) else {
         return true;
     };
-    match timestamp::parse_http_date(text) {
+    match timestamp::parse_date(text) {
         Some(seconds) => seconds == found.modified_ms / 1000,
         None => etag::parse(text) == Some(found.object.etag),
     }

@@ -12,7 +12,7 @@ use crate::object::new_object::NewObject;
 use crate::object::{copy, origin};
 use crate::reply::{self, Reply};
 use crate::request::Request;
-use crate::{authorize, conditional, headers, object_lock};
+use crate::{authorize, condition_keys, conditional, headers, object_lock};
 use onggi_services::access::admission::RestrictedCaller;
 use onggi_services::access::policy::{Access, Action, AskTarget};
 use onggi_services::objects::{PutOptions, RenameOptions};
@@ -54,7 +54,8 @@ pub async fn rename_object(services: &Services, request: Request) -> Result<Repl
         token: client_token(&request)?,
     };
     note_object(&target.bucket, options.source.as_str(), None);
-    let source = Access::new(Action::RenameObject, AskTarget::Object(options.source.clone()));
+    let mut source = Access::new(Action::RenameObject, AskTarget::Object(options.source.clone()));
+    condition_keys::add_condition(&mut source.facts, &options.source_condition);
     // Under its new name, the object may be readable.
     if request.restricted.as_ref().is_some_and(RestrictedCaller::asks_for_tags) {
         return Err(S3Error::access_denied("A policy compares the tags of objects: copy and delete instead"));

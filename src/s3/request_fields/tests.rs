@@ -6,7 +6,9 @@ use expect_test::expect_file;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::error::ErrorCode;
-use crate::request_fields::{Document, DocumentElement, HEADERS, PARAMETERS, Row, Treatment, check_headers};
+use crate::request_fields::{
+    ACCEPTED_IF_OFF, Document, DocumentElement, HEADERS, Off, PARAMETERS, Row, Treatment, check_headers,
+};
 use crate::router::Operation;
 use crate::xml::reader::parse;
 
@@ -21,8 +23,8 @@ fn headers_that_ask_for_what_is_not_there() {
     let put = |name, value| answer(Operation::PutObject, name, value);
     assert_eq!(put("x-amz-server-side-encryption", "AES256"), "accepted");
     assert_eq!(put("x-amz-server-side-encryption", "aws:kms:dsse"), "NotImplemented");
-    assert_eq!(answer(Operation::UploadPart, "x-amz-acl", "public-read"), "NotImplemented");
-    assert_eq!(answer(Operation::DeleteObject, "x-amz-grant-read", "id=1"), "NotImplemented");
+    assert_eq!(answer(Operation::RenameObject, "x-amz-acl", "public-read"), "NotImplemented");
+    assert_eq!(answer(Operation::RenameObject, "x-amz-grant-read", "id=1"), "NotImplemented");
     assert_eq!(put("x-amz-storage-class", "GLACIER"), "InvalidStorageClass");
     assert_eq!(put("x-amz-object-lock-event-hold", "ON"), "NotImplemented");
     assert_eq!(put("x-amz-object-lock-of-next-year", "ON"), "NotImplemented");
@@ -41,13 +43,45 @@ fn headers_that_say_what_is_so_anyway() {
 }
 
 #[test]
-fn a_lock_is_taken_only_where_something_is_locked() {
-    let hold = "x-amz-object-lock-legal-hold";
-    assert_eq!(answer(Operation::PutObject, hold, "ON"), "accepted");
-    assert_eq!(answer(Operation::UploadPart, hold, "ON"), "NotImplemented");
-    let bucket = "x-amz-bucket-object-lock-enabled";
-    assert_eq!(answer(Operation::CreateBucket, bucket, "true"), "accepted");
-    assert_eq!(answer(Operation::PutObject, bucket, "true"), "NotImplemented");
+fn headers_of_uploads_are_passed_over_where_nothing_is_stored() {
+    use Operation::{AbortMultipartUpload, DeleteObject, DeleteObjects, GetObjectTagging, HeadBucket, ListObjectsV2};
+    for (name, value) in [
+        ("x-amz-server-side-encryption-customer-algorithm", "AES256"),
+        ("x-amz-server-side-encryption", "aws:kms"),
+        ("x-amz-storage-class", "REDUCED_REDUNDANCY"),
+        ("x-amz-acl", "public-read"),
+        ("x-amz-object-lock-legal-hold", "ON"),
+    ] {
+        for operation in
+            [ListObjectsV2, HeadBucket, GetObjectTagging, DeleteObject, DeleteObjects, AbortMultipartUpload]
+        {
+            assert_eq!(answer(operation, name, value), "accepted", "{name} in {operation:?}");
+        }
+    }
+    assert_eq!(answer(Operation::RenameObject, "x-amz-object-lock-legal-hold", "ON"), "NotImplemented");
+    assert_eq!(answer(Operation::GetObject, "x-amz-server-side-encryption", "AES256"), "InvalidArgument");
+}
+
+#[test]
+fn a_root_may_have_another_name_but_not_that_of_another_document() {
+    let answer = |document: &str, root| parse(document.as_bytes(), root).map(drop).map_err(|error| error.code);
+    for name in ["CompletedMultipartUpload", "MultipartUpload"] {
+        assert_eq!(answer(&format!("<{name}><Part/></{name}>"), "CompleteMultipartUpload"), Ok(()));
+    }
+    assert_eq!(answer("<ObjectLockLegalHold><Status/></ObjectLockLegalHold>", "LegalHold"), Ok(()));
+    let moving = "<BucketLifecycleConfiguration><Rule><Transition/></Rule></BucketLifecycleConfiguration>";
+    assert_eq!(answer(moving, "LifecycleConfiguration"), Err(ErrorCode::NotImplemented));
+    assert_eq!(answer("<Tagging/>", "NotificationConfiguration"), Err(ErrorCode::MalformedXML));
+    assert_eq!(answer("<Rule><ID/></Rule>", "LifecycleConfiguration"), Err(ErrorCode::MalformedXML));
+}
+
+#[test]
+fn a_feature_that_is_off_asks_for_nothing() {
+    let with = |more: &str| format!("<VersioningConfiguration><Status/>{more}</VersioningConfiguration>");
+    let answer = |more| parse(with(more).as_bytes(), "VersioningConfiguration").map_err(|error| error.code);
+    assert_eq!(answer("<ExcludeFolders>false</ExcludeFolders><ExcludedPrefixes/>"), answer(""));
+    assert_eq!(answer("<ExcludeFolders>true</ExcludeFolders>"), Err(ErrorCode::NotImplemented));
+    assert_eq!(answer("<ExcludedPrefixes><Prefix>a</Prefix></ExcludedPrefixes>"), Err(ErrorCode::NotImplemented));
 }
 
 /// Returns each document with the operations that accept it.
@@ -91,7 +125,7 @@ fn no_element_is_passed_over_at_any_depth() {
             }
             for name in refused.split(' ').filter(|name| !name.is_empty()).chain(["New"]) {
                 assert_eq!(
-                    answer(&format!("<{name}/>")).unwrap_err(),
+                    answer(&format!("<{name}>1</{name}>")).unwrap_err(),
                     ErrorCode::NotImplemented,
                     "{name} in {element}"
                 );
@@ -118,6 +152,7 @@ fn write_rows(page: &mut String, what: &str, rows: &[Row]) {
         let treatment = match treatment {
             Treatment::Done => "done".to_owned(),
             Treatment::Refused => "501".to_owned(),
+            Treatment::Invalid => "400".to_owned(),
             Treatment::Only(values) => format!("501, but for {}", quoted(&values.join(" "))),
             Treatment::Harmless(reason) => format!("accepted: {reason}"),
         };
@@ -136,11 +171,17 @@ fn page_is_made_from_the_table() {
     );
     write_rows(&mut page, "Headers", HEADERS);
     page.push_str(
-        "\nOther headers that would change what is stored, kept or deleted answer 501, too, MinIO's `x-minio-…` among them.\n",
+        "\nThe first row that has the operation and the header counts.\n\
+         Other headers that would change what is stored, kept or deleted answer 501, too, MinIO's `x-minio-…` among them.\n",
     );
     write_rows(&mut page, "Parameters", PARAMETERS);
     page.push_str(
-        "\n## Documents\n\nWhat has a `*` may stand there more than once. Elements that are not listed answer 501.\n\n\
+        "\nApplications may add parameters of their own, such as `customer_id=17`. One without a value answers 501 if it could be an\n\
+         unknown sub-resource, except when an object is read. So does a write with a misspelled `versionId`, `uploadId` or `partNumber`.\n",
+    );
+    page.push_str(
+        "\n## Documents\n\nWhat has a `*` may stand there more than once. Elements that are not listed answer 501. The root may have\n\
+         any name, except that of another document.\n\n\
          | of | element | taken | 501 |\n| --- | --- | --- | --- |\n",
     );
     for (operations, elements) in documents() {
@@ -149,5 +190,21 @@ fn page_is_made_from_the_table() {
                 .unwrap();
         }
     }
+    page.push_str(
+        "\n## Features that are off\n\nThese elements are accepted, but not stored, if they ask for nothing.\n\n",
+    );
+    page.push_str("| in | element | content |\n| --- | --- | --- |\n");
+    for (parent, name, off) in ACCEPTED_IF_OFF {
+        let content = match off {
+            Off::Text("") => "none".to_owned(),
+            Off::Text(text) => format!("`{text}`"),
+            Off::Disabled => "`Status` is `Disabled`".to_owned(),
+        };
+        writeln!(page, "| `{parent}` | `{name}` | {content} |").unwrap();
+    }
+    page.push_str(
+        "\n## Dates\n\nConditions, retention, lifecycle rules and signatures take the dates of HTTP and of ISO 8601, also with a day of one\n\
+         digit, a numeric zone, or no zone, which means UTC. As RFC 9110 requires, a condition with an unreadable date is ignored.\n",
+    );
     expect_file!["../../../docs/s3/requests.md"].assert_eq(&page);
 }

@@ -69,8 +69,10 @@ fn unknown_sub_resources_never_fall_through() {
         ("GET", "/bucket?foo="),
         ("GET", "/?foo"),
         ("PUT", "/bucket/key?foo"),
-        ("PUT", "/bucket/key?foo=bar"),
-        ("DELETE", "/bucket/key?foo=bar"),
+        ("PUT", "/bucket/key?foo=&id=1"),
+        ("PUT", "/bucket/key?append=true&position=5"),
+        ("PUT", "/bucket/key?uploadid=1&partnumber=1"),
+        ("DELETE", "/bucket/key?VersionId=null"),
         ("DELETE", "/bucket?foo"),
         ("PUT", "/bucket?foo"),
         ("POST", "/bucket/key?foo"),
@@ -91,6 +93,17 @@ fn what_clients_send_by_habit_is_ignored() {
     assert_eq!(routed("PUT", "/bucket/key?AWSAccessKeyId=a&Signature=b&Expires=1", &[]), "PutObject");
     assert_eq!(routed("HEAD", "/bucket?list-type=2", &[]), "HeadBucket");
     assert_eq!(routed("GET", "/bucket/key?versionId=null&partNumber=1", &[]), "GetObject");
+}
+
+#[test]
+fn applications_add_parameters_of_their_own() {
+    for own in ["customer_id=17", "customer_id=", "ContentType=image%2Fpng&ACL=private", "location=seoul", "1628838452"]
+    {
+        assert_eq!(routed("PUT", &format!("/bucket/key?{own}"), &[]), "PutObject", "{own}");
+        assert_eq!(routed("GET", &format!("/bucket/key?{own}"), &[]), "GetObject", "{own}");
+        assert_eq!(routed("DELETE", &format!("/bucket/key?{own}"), &[]), "DeleteObject", "{own}");
+        assert_eq!(routed("PUT", &format!("/bucket/key?uploadId=1&partNumber=1&{own}"), &[]), "UploadPart", "{own}");
+    }
 }
 
 #[test]
@@ -180,6 +193,9 @@ fn compatibility_page_is_made_from_the_table() {
          [Requests](requests.md) lists each header, parameter and element.\n\n\
          Requests to the web port (9001) answer 400 `InvalidRequest`, which names the S3 port. Over HTTP/1.1, header names are spelled as\n\
          on AWS (`ETag`, `x-amz-request-id`), because some clients search the text of a reply.\n\n\
+         **A copy is answered when it is complete**, with its true status and all headers; Amazon S3 may send 200 and white space before.\n\
+         A copy that cannot share the bytes of its source takes as long as an upload. If that exceeds the read timeout of a client or\n\
+         proxy (60 seconds in boto3), raise the timeout, or copy in parts as `aws s3 cp` does.\n\n\
          **A conditional write is decided in the region that receives it.** If two clients write to two regions at once, both may\n\
          succeed, and the later write becomes the latest version ([guarantees](../operate/regions.md#guarantees)).\n",
     );

@@ -45,21 +45,20 @@ impl Element {
     }
 }
 
-/// Parses a document. The root element must have this name.
+/// Parses the document that the table of operations has under the name `root`.
 pub fn parse(document: &[u8], root: &str) -> Result<Element> {
-    let element = read(document, root)?;
-    request_fields::check_document(&element)?;
+    let mut element = read(document)?;
+    request_fields::check_document(&mut element, root)?;
     Ok(element)
 }
 
-fn read(document: &[u8], root: &str) -> Result<Element> {
+fn read(document: &[u8]) -> Result<Element> {
     if document.len() > DOCUMENT_BYTES_MAX {
         return Err(S3Error::new(ErrorCode::MaxMessageLengthExceeded)
             .field("MaxMessageLengthBytes", DOCUMENT_BYTES_MAX.to_string()));
     }
     let text = std::str::from_utf8(document).map_err(|_| malformed())?;
-    let element = parse_tree(text.trim_start_matches('\u{feff}'))?;
-    if element.name == root { Ok(element) } else { Err(malformed()) }
+    parse_tree(text.trim_start_matches('\u{feff}'))
 }
 
 pub fn malformed() -> S3Error {
@@ -125,7 +124,7 @@ mod tests {
     #[test]
     fn text_is_kept_as_written() {
         let document = "\u{feff}<?xml version='1.0'?><!-- c --><s3:A xmlns:s3='urn:x' b='1'>\n<Key> a&amp;&#x41;&#10;<![CDATA[<b>]]> </Key><E/></s3:A>\n";
-        let root = read(document.as_bytes(), "A").unwrap();
+        let root = read(document.as_bytes()).unwrap();
         assert_eq!(root.child("Key").unwrap().text, " a&A\n<b> ");
         assert_eq!(root.text("E"), Some(""));
         assert_eq!(root.text("F"), None);
@@ -147,7 +146,6 @@ mod tests {
             "<A/><A/>",
             "<A/>x",
             "x<A/>",
-            "<B/>",
             "<A>&b;</A>",
             "<A>&#0;</A>",
             "<A>&#xD800;</A>",
@@ -159,12 +157,12 @@ mod tests {
             bomb,
             external,
         ] {
-            let error = read(document.as_bytes(), "A").unwrap_err();
+            let error = read(document.as_bytes()).unwrap_err();
             assert_eq!(error.code, ErrorCode::MalformedXML, "{}", &document[..document.len().min(60)]);
         }
-        assert!(read(b"<A>\xff</A>", "A").is_err());
+        assert!(read(b"<A>\xff</A>").is_err());
         let long = vec![b' '; DOCUMENT_BYTES_MAX + 1];
-        assert_eq!(read(&long, "A").unwrap_err().code, ErrorCode::MaxMessageLengthExceeded);
+        assert_eq!(read(&long).unwrap_err().code, ErrorCode::MaxMessageLengthExceeded);
     }
 
     proptest! {
@@ -172,12 +170,12 @@ mod tests {
         #[test]
         fn what_is_written_is_read(text in "[\\t\\n\\r -~é🎉]{0,40}") {
             let document = XmlWriter::root("A", |xml| xml.text("B", &text));
-            assert_eq!(&read(document.as_bytes(), "A").unwrap().child("B").unwrap().text, &text);
+            assert_eq!(&read(document.as_bytes()).unwrap().child("B").unwrap().text, &text);
         }
 
         #[test]
         fn reading_never_panics(text in "[<>/A&;#x!\\[\\]CDAT\"'= -]{0,60}") {
-            let _ = read(text.as_bytes(), "A");
+            let _ = read(text.as_bytes());
         }
     }
 }

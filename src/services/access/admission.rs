@@ -157,7 +157,9 @@ impl PolicyService {
         if policy.gives_away_reserved(principal.user) {
             return Err(PolicyFault::not_enforced("An action of the owner for an identity of another account").into());
         }
-        if Pinned::of_stored(&stored).has_pins() || Policy::parse_stored(&stored, name, Level(2)).is_err() {
+        if Policy::parse_stored(&stored, name, Level(3)).is_err() {
+            self.metadata.require_level(Level(4)).await?;
+        } else if Pinned::of_stored(&stored).has_pins() || Policy::parse_stored(&stored, name, Level(2)).is_err() {
             self.metadata.require_level(Level(3)).await?;
         } else if policy.may_deny(principal.user) {
             // The first release does not ask for owners.

@@ -21,6 +21,8 @@ pub struct KeyLimits {
     pub facts: Facts,
     /// The token, if the key is that of a session.
     pub session_token: Option<Secret>,
+    /// The name of the session, if GetFederationToken has issued it.
+    pub federated_user: Option<String>,
 }
 
 /// The keys of an identity's tags begin with it.
@@ -67,8 +69,15 @@ impl KeyLimits {
     }
 
     /// Limits the key further.
-    pub fn and(mut self, document: &str) -> Result<Self, PolicyFault> {
-        self.layers.push(vec![Policy::parse_of_identity(document)?]);
+    pub fn and(self, document: &str) -> Result<Self, PolicyFault> {
+        self.and_any([document])
+    }
+
+    /// Limits the key to what one of the policies allows. Without any, it may do nothing.
+    pub fn and_any<'a>(mut self, documents: impl IntoIterator<Item = &'a str>) -> Result<Self, PolicyFault> {
+        let budget = Budget::default();
+        let policies = documents.into_iter().map(|document| Policy::parse_within(document, &budget));
+        self.layers.push(policies.collect::<Result<_, _>>()?);
         Ok(self)
     }
 

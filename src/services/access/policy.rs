@@ -162,7 +162,7 @@ impl Access {
     pub fn new(action: Action, target: AskTarget) -> Self {
         let mut facts = Facts::default();
         if matches!(target, AskTarget::Prefix(_)) {
-            ["s3:versionid", "s3:requestobjecttag", "s3:object-lock-"]
+            ["s3:versionid", "s3:requestobjecttag", "s3:object-lock-", "s3:objectcreationoperation"]
                 .into_iter()
                 .for_each(|key| facts.add_unknown(key));
         }
@@ -194,7 +194,7 @@ pub enum AskTarget {
     /// All objects whose keys begin with it: an Allow must cover each of them, and a Deny of one applies.
     Prefix(String),
     NamedKey(String),
-    /// The ARN of a role.
+    /// The ARN of a role or of a federated user.
     Role(String),
 }
 
@@ -247,8 +247,9 @@ impl Policy {
     /// Checks a new policy of an identity, and returns the format level from which all nodes understand it.
     pub fn level_of_identity(document: &str) -> Result<Level, PolicyFault> {
         Self::parse_of_identity(document)?;
-        let is_of_level_2 = document::parse(&Pinned::none(document), None, Level(2), &Budget::default()).is_ok();
-        Ok(Level(if is_of_level_2 { 2 } else { 3 }))
+        let understands =
+            |level: &Level| document::parse(&Pinned::none(document), None, *level, &Budget::default()).is_ok();
+        Ok([Level(2), Level(3)].into_iter().find(understands).unwrap_or(Level(4)))
     }
 
     pub fn allows(&self, asker: Requester<'_>, ask: &Access) -> bool {

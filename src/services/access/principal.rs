@@ -65,6 +65,14 @@ pub fn identity_arn(account: UserId, identity: &IamUserRecord) -> String {
     iam_arn(account, kind, &identity.path, identity.shown_name())
 }
 
+/// Returns the ARN of a session that GetFederationToken has issued.
+pub fn federated_user_arn(account: UserId, name: &str) -> String {
+    format!("arn:aws:sts::{}:federated-user/{name}", account_id(account))
+}
+
+/// The fact that has the name of a federated user. No policy can name it.
+pub(crate) const FEDERATED_USER: &str = "federated user";
+
 impl Principal {
     /// `access_key` is empty if the user was authenticated in another way.
     pub fn new(user: UserRecord, access_key: String) -> Self {
@@ -97,8 +105,16 @@ impl Principal {
         self.limits.as_ref()?.identity.as_ref()
     }
 
+    /// Returns the name of the session, if GetFederationToken has issued it.
+    pub fn federated_user(&self) -> Option<&str> {
+        self.limits.as_ref()?.federated_user.as_deref()
+    }
+
     /// Returns the name that AWS has for whoever sent the request.
     pub fn arn(&self) -> String {
+        if let Some(name) = self.federated_user() {
+            return federated_user_arn(self.user, name);
+        }
         match self.identity() {
             Some(IamIdentity { name, session: Some(session), .. }) => {
                 format!("arn:aws:sts::{}:assumed-role/{name}/{session}", account_id(self.user))
@@ -108,17 +124,32 @@ impl Principal {
         }
     }
 
+    /// Returns the id that AWS has for whoever sent the request, as in `aws:userid`.
+    pub fn unique_id(&self) -> String {
+        if let Some(name) = self.federated_user() {
+            return format!("{}:{name}", account_id(self.user));
+        }
+        match self.identity() {
+            Some(IamIdentity { id, session: Some(session), .. }) => format!("{id}:{session}"),
+            Some(user) => user.id.clone(),
+            None => account_id(self.user),
+        }
+    }
+
     /// Returns what conditions can compare of the sender ("Principal key values", IAM User Guide).
     pub fn facts(&self) -> Facts {
         let mut facts = self.limits.as_ref().map(|limits| limits.facts.clone()).unwrap_or_default();
-        match self.identity() {
-            Some(IamIdentity { name, path, id, session: Some(session) }) => {
-                facts.add("aws:principalarn", iam_arn(self.user, "role", path, name));
-                facts.add("aws:userid", format!("{id}:{session}"));
-            }
-            user => {
+        facts.add("aws:userid", self.unique_id());
+        match (self.federated_user(), self.identity()) {
+            (Some(name), _) => {
                 facts.add("aws:principalarn", self.arn());
-                facts.add("aws:userid", user.map_or_else(|| account_id(self.user), |user| user.id.clone()));
+                facts.add(FEDERATED_USER, name);
+            }
+            (None, Some(IamIdentity { name, path, session: Some(_), .. })) => {
+                facts.add("aws:principalarn", iam_arn(self.user, "role", path, name));
+            }
+            (None, user) => {
+                facts.add("aws:principalarn", self.arn());
                 facts.add("aws:username", user.map_or(self.name.as_str(), |user| user.name.as_str()));
             }
         }

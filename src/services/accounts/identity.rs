@@ -27,7 +27,9 @@ mod sessions;
 
 pub use limited::{ALL_RIGHTS, KeyEntry, KeyTerms, NewIamUser};
 use limited::{FoundKey, FoundLimits};
-pub use sessions::{SESSION_KEY_PREFIX, SessionClaims, SessionParent, SessionRole, SessionTerms, TemporaryCredentials};
+pub use sessions::{
+    FederatedUser, SESSION_KEY_PREFIX, SessionClaims, SessionParent, SessionRole, SessionTerms, TemporaryCredentials,
+};
 
 /// The description of the access key that a cluster was created with. Root can sign in by its name.
 pub const ROOT_KEY: &str = "root";

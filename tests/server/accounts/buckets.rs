@@ -244,6 +244,24 @@ async fn what_s3_refuses_is_refused_on_the_page() {
     assert_eq!(ana.upload("key=b", &[0; 2048]).await.error(), (507, "quota_exceeded".into()));
 }
 
+#[tokio::test]
+async fn a_policy_that_forbids_overwriting_holds_for_uploads_in_pieces() {
+    let node = Node::start(&[]);
+    let ana = At::new(&node, "ana", "once", json!({})).await;
+    let deny = json!({ "Statement": [{
+        "Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::once/*",
+        "Condition": { "Null": { "s3:if-none-match": "true" }, "Bool": { "s3:ObjectCreationOperation": "true" } },
+    }] });
+    let set = ana.send(Method::PUT, "/settings/policy", &[], deny.to_string().as_bytes()).await;
+    assert_eq!(set.status, StatusCode::NO_CONTENT, "{}", set.text());
+    for (if_exists, expected) in [("", StatusCode::OK), ("&if_exists=replace", StatusCode::FORBIDDEN)] {
+        let path = format!("/upload?uploadType=resumable&key=a{if_exists}");
+        let begun = ana.send(Method::POST, &path, &[("x-upload-content-length", "1")], b"").await;
+        let sent = ana.send(Method::PUT, begun.header("location"), &[("content-range", "bytes 0-0/1")], b"a").await;
+        assert_eq!(sent.status, expected, "{}", sent.text());
+    }
+}
+
 /// Public buckets are marked.
 #[tokio::test]
 async fn the_page_lists_only_buckets_of_its_user() {

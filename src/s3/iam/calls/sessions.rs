@@ -13,15 +13,19 @@ use onggi_cluster::metadata::object::Pairs;
 use onggi_services::access::admission::RequestSender;
 use onggi_services::access::policy::{Access, Action, AskTarget, Budget, CLAIM};
 use onggi_services::access::trust::Trust;
-use onggi_services::accounts::identity::{SESSION_KEY_PREFIX, SessionClaims, SessionParent, SessionRole, SessionTerms};
+use onggi_services::accounts::identity::{
+    FederatedUser, SESSION_KEY_PREFIX, SessionClaims, SessionParent, SessionRole, SessionTerms,
+};
 use onggi_services::accounts::single_sign_on::{Refused, WebIdentity};
 use onggi_services::accounts::{AccountError, SignIn};
-use onggi_services::{Error, Principal, Secret, Services, account_id, iam_arn, identity_arn, parse_account_id};
+use onggi_services::{
+    Error, Principal, Secret, Services, account_id, federated_user_arn, iam_arn, identity_arn, parse_account_id,
+};
 use onggi_storage_engine::format::Level;
 
 use crate::condition_keys;
 use crate::iam::answers::Content;
-use crate::iam::calls::Call;
+use crate::iam::calls::{Call, no_such_policy, stored_policy_name};
 use crate::iam::{Fault, Result};
 
 /// The session of a role lasts an hour, unless the call says otherwise, and at most as long as the role allows.
@@ -40,6 +44,8 @@ const SESSION_TAGS_BYTES_MAX: usize = 1024;
 const LDAP_NAME_BYTES_MAX: usize = 256;
 /// Longer ones would not fit into the headers of requests.
 const SESSION_POLICY_BYTES_MAX: usize = 2048;
+/// The limit of AWS.
+const SESSION_POLICY_ARNS_MAX: usize = 10;
 
 /// Roles that are on no record: the person's own user, and what their claims name in `oidc.account`.
 const OWN_ROLE: &str = "arn:aws:iam:::role/self";
@@ -50,6 +56,45 @@ impl Call {
         let seconds = self.seconds(SESSION_TOKEN_SECONDS, SESSION_TOKEN_SECONDS_MAX)?;
         let terms = SessionTerms { seconds, ..SessionTerms::default() };
         Ok(Content::Session(services.identity.create_session(parent_of(caller)?, terms)?))
+    }
+
+    /// The session may do what both the caller and one of its own policies allow.
+    pub(super) async fn federate(
+        &self,
+        services: &Services,
+        sender: &RequestSender,
+        caller: &Principal,
+    ) -> Result<Content> {
+        let parent = parent_of(caller)?;
+        let name = self.name("Name", 32)?;
+        if name.len() < 2 {
+            return Err(Fault::invalid("Name must have at least 2 characters"));
+        }
+        let arn = federated_user_arn(caller.user, name);
+        let tags = self.session_tags()?;
+        require_federation(sender, caller, &arn, &tags)?;
+        let mut terms = self.terms(services, SESSION_TOKEN_SECONDS_MAX).await?;
+        terms.seconds = self.seconds(SESSION_TOKEN_SECONDS, SESSION_TOKEN_SECONDS_MAX)?;
+        terms.tags = tags;
+        terms.federated =
+            Some(FederatedUser { name: name.to_owned(), links: self.session_links(services, caller).await? });
+        services.identity.require_level(Level(4)).await?;
+        let packed_percent = (100 * terms.policy.as_ref().map_or(0, String::len)).div_ceil(SESSION_POLICY_BYTES_MAX);
+        let credentials = services.identity.create_session(parent, terms)?;
+        self.log(caller, &arn);
+        let id = format!("{}:{name}", account_id(caller.user));
+        Ok(Content::FederatedSession { credentials, arn, id, packed_percent })
+    }
+
+    /// Returns the stored names of the managed policies in `PolicyArns`.
+    async fn session_links(&self, services: &Services, caller: &Principal) -> Result<Vec<String>> {
+        let arns = self.list("PolicyArns.member.", ".arn");
+        if arns.len() > SESSION_POLICY_ARNS_MAX {
+            return Err(Fault::invalid(format!("A session can have {SESSION_POLICY_ARNS_MAX} managed policies")));
+        }
+        let links = arns.iter().map(|arn| stored_policy_name(arn, caller)).collect::<Result<Vec<_>>>()?;
+        services.identity.managed_policies(caller.user, links.clone()).await?.ok_or_else(no_such_policy)?;
+        Ok(links)
     }
 
     /// As in MinIO, the session has the caller's own rights if the call names no role, or one that could not be here.
@@ -226,6 +271,22 @@ fn asked_of(action: Action, role: &str, session: &str) -> Access {
     let mut access = Access::new(action, AskTarget::Role(role.chars().take(ARN_CHARACTERS_MAX).collect()));
     access.facts.add("sts:rolesessionname", session);
     access
+}
+
+/// A limited key needs an Allow, because it chooses the name and the tags that conditions see of the session.
+fn require_federation(sender: &RequestSender, caller: &Principal, arn: &str, tags: &Pairs) -> Result<()> {
+    let Some(limits) = sender.limits() else { return Ok(()) };
+    let mut access = Access::new(Action::GetFederationToken, AskTarget::Role(arn.to_owned()));
+    condition_keys::add_request_tags(&mut access.facts, tags);
+    let facts = sender.all_facts();
+    let budget = Budget::default();
+    let asker = sender.requester(&facts, &budget, caller.user, "");
+    let needed: &[Action] =
+        if tags.is_empty() { &[Action::GetFederationToken] } else { &[Action::GetFederationToken, Action::TagSession] };
+    match needed.iter().find(|action| !limits.allow(asker, &access.with(**action))) {
+        Some(action) => Err(Fault::denied(format!("{} needs sts:{} on {arn}", caller.arn(), action.name()))),
+        None => Ok(()),
+    }
 }
 
 /// Temporary credentials cannot extend themselves.

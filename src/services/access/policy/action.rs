@@ -110,6 +110,7 @@ actions! {
     AssumeRole Role level 3, reserved;
     AssumeRoleWithWebIdentity Role level 3, reserved;
     TagSession Role level 3, reserved;
+    GetFederationToken Role level 4, reserved;
 
     Decrypt NamedKey level 2, reserved;
     GenerateDataKey NamedKey level 2, reserved;

@@ -5,8 +5,10 @@ use std::net::IpAddr;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ipnet::IpNet;
+use onggi_base::http::timestamp::parse_date;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::names::DRIVE_SUFFIX;
+use onggi_storage_engine::format::Level;
 use percent_encoding::percent_decode_str;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -249,10 +251,11 @@ impl TrustConditions {
 }
 
 /// Returns the values of a policy in the spelling that those of requests have: a copy's source decoded and without a
-/// leading slash, and each grantee by itself, without quotes.
+/// leading slash, each grantee by itself, and grantees and ETags without quotes.
 fn comparable(key: &Key, values: &[String], language: Language) -> Vec<String> {
     let spell = |value: &String| match key.name.as_str() {
         "s3:x-amz-copy-source" => vec![decoded(value.strip_prefix('/').unwrap_or(value), language)],
+        "s3:if-match" => vec![value.replace('"', "")],
         name if name.starts_with("s3:x-amz-grant-") => {
             value.split(',').map(|one| one.replace(['"', ' '], "")).collect()
         }
@@ -320,7 +323,8 @@ fn parse_binary(base64: &str) -> Result<Pattern, PolicyFault> {
     Pattern::parse(&text.ok_or_else(|| PolicyFault::malformed("Invalid Base64 of a text"))?, Language::PLAIN)
 }
 
-/// A date is a number of seconds, or in the W3C's profile of ISO 8601, which may leave out its end.
+/// A date is a number of seconds, or in the W3C's profile of ISO 8601, which may leave out its end. From
+/// level 4 on, it may have any spelling that requests can have.
 fn parse_number(text: &str, kind: Kind, language: Language) -> Result<f64, PolicyFault> {
     let mut spellings = vec![text.to_owned()];
     if language.is_of_level_3() {
@@ -329,7 +333,8 @@ fn parse_number(text: &str, kind: Kind, language: Language) -> Result<f64, Polic
         spellings.extend(text.split_at_checked(minutes).map(|(minutes, zone)| format!("{minutes}:00{zone}")));
     }
     let parse = |text: &String| OffsetDateTime::parse(text, &Rfc3339).ok().map(|date| date.unix_timestamp() as f64);
-    let date = || spellings.iter().find_map(parse);
+    let loosely = || if language.level >= Level(4) { parse_date(text).map(|seconds| seconds as f64) } else { None };
+    let date = || spellings.iter().find_map(parse).or_else(loosely);
     let number = text.parse::<f64>().ok().filter(|number| number.is_finite());
     let value = number.or_else(|| if kind == Kind::Date { date() } else { None });
     value.ok_or_else(|| PolicyFault::malformed(format!("Invalid number or date: {text}")))

@@ -5,11 +5,12 @@
 use std::borrow::Cow;
 
 use Kind::{Address, Arn, Bool, Date, Number, Text};
+use onggi_storage_engine::format::Level;
 
 use crate::access::key_limits::PRINCIPAL_TAG;
 use crate::access::policy::document::{Language, PolicyFault};
 use crate::access::policy::{Access, AskTarget, Requester};
-use crate::access::principal::account_id;
+use crate::access::principal::{FEDERATED_USER, account_id};
 
 /// Values by the key in lower case. A key may have several.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -40,6 +41,10 @@ impl Facts {
         self.values.retain(|(key, _)| other.values.iter().all(|(replaced, _)| replaced != key));
         self.values.extend(other.values.iter().cloned());
         self.unknown.extend(&other.unknown);
+    }
+
+    fn has(&self, name: &str) -> bool {
+        self.values.iter().any(|(key, _)| key == name)
     }
 
     fn get(&self, name: &str) -> Option<Vec<Cow<'_, str>>> {
@@ -149,12 +154,18 @@ const KEYS_OF_LEVEL_3: &[(&str, Kind)] = &[
     ("s3:accesspointnetworkorigin", Text),
 ];
 
+/// Like `KEYS`, since format level 4.
+const KEYS_OF_LEVEL_4: &[(&str, Kind)] =
+    &[("s3:if-match", Text), ("s3:if-none-match", Text), ("s3:objectcreationoperation", Bool)];
+
 /// Beginnings of the keys that describe what an operation writes.
 pub const OF_WRITES: &[&str] = &[
     "aws:requesttag/",
     "aws:tagkeys",
+    "s3:if-",
     "s3:locationconstraint",
     "s3:object-lock-",
+    "s3:objectcreationoperation",
     "s3:requestobjecttag",
     "s3:x-amz-acl",
     "s3:x-amz-copy-source",
@@ -183,8 +194,9 @@ impl Key {
             true => folded.len() > known.len() && folded.starts_with(known),
             false => folded == known,
         };
-        let newer = KEYS_OF_LEVEL_3.iter().filter(|_| language.is_of_level_3());
-        let kind = KEYS.iter().chain(newer).find(|(known, _)| is_of(known)).map(|(_, kind)| *kind);
+        let lists = [(Level::FIRST, KEYS), (Level(3), KEYS_OF_LEVEL_3), (Level(4), KEYS_OF_LEVEL_4)];
+        let mut keys = lists.into_iter().filter(|(since, _)| *since <= language.level).flat_map(|(_, keys)| keys);
+        let kind = keys.find(|(known, _)| is_of(known)).map(|(_, kind)| *kind);
         let takes_unknown = language.is_of_level_3() && (language.takes_any_key || folded.starts_with("aws:"));
         match kind.is_some() || takes_unknown {
             true => Ok(Self { name: folded, kind, knows_identities: language.is_of_level_3() }),
@@ -214,6 +226,7 @@ impl Key {
             name if name.starts_with(PRINCIPAL_TAG) && !self.knows_identities => None,
             "aws:userid" if asker.user.is_none() => Some(Cow::Borrowed("anonymous")),
             "aws:principaltype" if asker.user.is_none() => Some(Cow::Borrowed("Anonymous")),
+            "aws:principaltype" if asker.facts.has(FEDERATED_USER) => Some(Cow::Borrowed("FederatedUser")),
             "aws:principaltype" => Some(Cow::Borrowed(if is_role { "AssumedRole" } else { "User" })),
             "aws:principalisawsservice" | "aws:viaawsservice" => Some(Cow::Borrowed("false")),
             "aws:securetransport" => Some(Cow::Borrowed(if asker.origin.over_tls { "true" } else { "false" })),

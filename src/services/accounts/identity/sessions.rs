@@ -44,6 +44,16 @@ struct Session {
     /// `None` if it was not issued for a token, or by a release that kept no claims.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     claims: Option<SessionClaims>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    federated: Option<FederatedUser>,
+}
+
+/// A session that has only those rights of its parent that its own policies allow.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct FederatedUser {
+    pub name: String,
+    /// The stored names of managed policies, which count beside the policy in the token.
+    pub links: Vec<String>,
 }
 
 /// The claims of the token that a session was issued for, as far as they fit into the session's token.
@@ -86,6 +96,8 @@ pub struct SessionTerms {
     pub seconds: u64,
     pub tags: Pairs,
     pub claims: Option<SessionClaims>,
+    /// Needs format level 4, because older releases would give the session all rights of its parent.
+    pub federated: Option<FederatedUser>,
 }
 
 pub struct TemporaryCredentials {
@@ -99,7 +111,7 @@ impl IdentityService {
         let KeyPair { secret, access_key } = KeyPair::generate();
         let access_key = format!("{SESSION_KEY_PREFIX}{}", &access_key[2..18]);
         let expires_ms = fresh::unix_ms() + terms.seconds * 1000;
-        let SessionTerms { role, policy, tags, claims, .. } = terms;
+        let SessionTerms { role, policy, tags, claims, federated, .. } = terms;
         let session = Session {
             parent,
             secret: secret.expose().to_owned(),
@@ -109,6 +121,7 @@ impl IdentityService {
             issued_s: Some(fresh::unix_ms() / 1000),
             tags,
             claims,
+            federated,
         };
         let text = serde_json::to_vec(&session).map_err(|error| Error::Secret(error.into()))?;
         let sealed = self.sessions.seal(&access_key, &text).map_err(|error| Error::Secret(error.into()))?;
@@ -196,15 +209,39 @@ impl IdentityService {
             Some(role) => self.principal_of_role(role).await?,
             None => parent.ok_or(Error::UnknownAccessKey)?,
         };
-        let limits = principal.limits.as_deref().cloned().unwrap_or_default();
-        let mut limits = match session.policy {
-            Some(policy) => limits.and(&policy).map_err(|_fault| Error::AccessDenied)?,
-            None => limits,
+        let mut limits = principal.limits.as_deref().cloned().unwrap_or_default();
+        let limits = match (session.federated, session.policy) {
+            (Some(FederatedUser { name, links }), policy) => {
+                let managed = self.managed_policies(principal.user, links).await?.ok_or(Error::AccessDenied)?;
+                limits.federated_user = Some(name);
+                limits.and_any(managed.iter().chain(&policy).map(String::as_str))
+            }
+            (None, Some(policy)) => limits.and(&policy),
+            (None, None) => Ok(limits),
         };
+        let mut limits = limits.map_err(|_fault| Error::AccessDenied)?;
         limits.facts.overlay(&facts);
         limits.session_token = Some(Secret::new(token));
         let principal = Principal { access_key: access_key.to_owned(), limits: Some(limits.into()), ..principal };
         Ok(Credentials { principal, secret: Secret::new(session.secret) })
+    }
+
+    /// Returns the documents of managed policies, by their stored names. `None` if one is missing: it may have had a Deny.
+    pub async fn managed_policies(&self, account: UserId, links: Vec<String>) -> Result<Option<Vec<String>>> {
+        if links.is_empty() {
+            return Ok(Some(Vec::new()));
+        }
+        let read = move |view: &dyn MetadataView| {
+            let mut documents = Vec::new();
+            for link in &links {
+                let Some(policy) = iam::linked_policies(view, account, vec![link.clone()])?.pop() else {
+                    return Ok(None);
+                };
+                documents.push(policy.document);
+            }
+            Ok(Some(documents))
+        };
+        self.metadata.read_system(read).await
     }
 
     /// Sessions have no access to the admin API.
