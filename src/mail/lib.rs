@@ -3,6 +3,7 @@
 //! Does not own: who gets mail, and when (`services::mail`).
 
 pub mod letter;
+mod refusal;
 pub mod smtp;
 
 mod alarm_advice;

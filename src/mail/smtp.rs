@@ -1,5 +1,5 @@
 //! Hands one mail to the server of `[mail]`, on a connection of its own (RFC 5321, 3207 and 4954).
-//! Owns: whether a failure is the server's or the mail's.
+//! Owns: the limits of time. Does not own: whether a refusal is final (`refusal`).
 //! Invariant: where TLS is required, neither the password nor a mail is sent without it.
 
 use std::net::IpAddr;
@@ -17,29 +17,22 @@ use lettre::transport::smtp::extension::ClientId;
 use onggi_base::config::mail::{MailConfig, Security};
 use onggi_base::outside::{quoted, read_secret};
 use onggi_base::text::read_pem_file;
+use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use crate::MailAddress;
 use crate::letter::{LINK_PAGE, Letter};
+use crate::refusal::{Refusal, Stage};
 
 // The library has a time limit only for connecting.
-const OPEN_TIME_MAX: Duration = Duration::from_secs(20);
-/// Long, because a server that scans the mail may have taken it already.
-const TRANSFER_TIME_MAX: Duration = Duration::from_secs(120);
+const CONNECT_TIME_MAX: Duration = Duration::from_secs(20);
+/// For the steps before the recipient, until a server has been slower. Operators hear early of one that hangs.
+const OPEN_TIME_FIRST: Duration = Duration::from_secs(45);
+/// A server may delay its greeting so long, under load or to put off spammers (RFC 5321 §4.5.3.2).
+const OPEN_TIME_MAX: Duration = Duration::from_secs(5 * 60);
+/// Long, because a server that scans the mail may have taken it already (RFC 5321 §4.5.3.2.6).
+const TRANSFER_TIME_MAX: Duration = Duration::from_secs(10 * 60);
 const QUIT_TIME_MAX: Duration = Duration::from_secs(1);
-
-/// What servers say about this client or its sender, if they have no enhanced status code or a misleading one.
-const ABOUT_US: [&str; 9] = [
-    "relaying",
-    "relay not permitted",
-    "relay access",
-    "to relay",
-    "rcpthosts",
-    "authenticat",
-    "sender address rejected",
-    "sender verify",
-    "helo command rejected",
-];
 
 /// Each has a line for the operator.
 #[derive(Debug)]
@@ -61,6 +54,7 @@ pub struct Smtp {
     login: Option<(String, PathBuf)>,
     from: Mailbox,
     hello: ClientId,
+    open_time: Mutex<Duration>,
 }
 
 impl Smtp {
@@ -74,7 +68,8 @@ impl Smtp {
         let tls = (security != Security::Plain).then(|| tls_parameters(host, config)).transpose()?;
         let login = config.password_file.clone().map(|file| (config.user.clone(), file));
         let starts_plain = security != Security::Tls;
-        Ok(Some(Self { server: server.0.clone(), tls, starts_plain, login, from, hello: hello(&origin.0) }))
+        let open_time = Mutex::new(OPEN_TIME_FIRST);
+        Ok(Some(Self { server: server.0.clone(), tls, starts_plain, login, from, hello: hello(&origin.0), open_time }))
     }
 
     pub fn server(&self) -> &str {
@@ -84,8 +79,7 @@ impl Smtp {
     /// `id` is the same for each attempt with the same content, so that mail programs show a duplicate once.
     pub async fn send(&self, to: &MailAddress, letter: Letter, id: &str) -> Result<(), Failure> {
         let message = self.message(to, letter, id).map_err(Failure::Refused)?;
-        let opened = timeout(OPEN_TIME_MAX, self.open()).await.unwrap_or_else(|_| Err(silent(OPEN_TIME_MAX)));
-        let mut connection = opened.map_err(|why| Failure::Server(about(&self.server, &why)))?;
+        let mut connection = self.open_in_time().await.map_err(|why| Failure::Server(about(&self.server, &why)))?;
         let sent = timeout(TRANSFER_TIME_MAX, transfer(&mut connection, to, &message)).await;
         let _closed = timeout(QUIT_TIME_MAX, connection.abort()).await;
         let (stage, error) = match sent {
@@ -95,7 +89,8 @@ impl Smtp {
         };
         // Any answer from here on may be about this mail alone, which must not hold up the others.
         let text = error.to_string();
-        let is_refused = error.status().is_some_and(|code| is_final(stage, u16::from(code), &text));
+        let refusal = error.status().map(|code| Refusal { stage, code: u16::from(code), text: &text });
+        let is_refused = refusal.is_some_and(|refusal| refusal.is_final(self.from.email.as_ref(), &to.text()));
         let why = about(&to.text(), &text);
         Err(if is_refused { Failure::Refused(why) } else { Failure::Deferred(why) })
     }
@@ -114,10 +109,25 @@ impl Smtp {
         message.map(|message| message.formatted()).map_err(|error| about(&to.text(), &error.to_string()))
     }
 
+    async fn open_in_time(&self) -> Result<AsyncSmtpConnection, String> {
+        let time_max = *self.open_time.lock().await;
+        let Ok(opened) = timeout(time_max, self.open()).await else {
+            *self.open_time.lock().await = OPEN_TIME_MAX;
+            return Err(silent(time_max));
+        };
+        opened
+    }
+
     /// Takes all steps that are the same for each mail.
     async fn open(&self) -> Result<AsyncSmtpConnection, String> {
         let at_once = self.tls.clone().filter(|_| !self.starts_plain);
-        let connecting = AsyncSmtpConnection::connect_tokio1(self.server.clone(), None, &self.hello, at_once, None);
+        let connecting = AsyncSmtpConnection::connect_tokio1(
+            self.server.clone(),
+            Some(CONNECT_TIME_MAX),
+            &self.hello,
+            at_once,
+            None,
+        );
         let mut connection = connecting.await.map_err(reason)?;
         if let Some(tls) = self.tls.clone().filter(|_| self.starts_plain) {
             connection.starttls(tls, &self.hello).await.map_err(reason)?;
@@ -131,29 +141,14 @@ impl Smtp {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
-    Envelope,
-    Content,
-}
-
 async fn transfer(
     connection: &mut AsyncSmtpConnection,
     to: &MailAddress,
     message: &[u8],
 ) -> Result<(), (Stage, Error)> {
-    connection.command(Rcpt::new(to.0.clone(), Vec::new())).await.map_err(|error| (Stage::Envelope, error))?;
-    connection.command(Data).await.map_err(|error| (Stage::Envelope, error))?;
+    connection.command(Rcpt::new(to.0.clone(), Vec::new())).await.map_err(|error| (Stage::Recipient, error))?;
+    connection.command(Data).await.map_err(|error| (Stage::Data, error))?;
     connection.message(message).await.map(drop).map_err(|error| (Stage::Content, error))
-}
-
-/// Returns whether no change of the settings would get the mail through. Many servers refuse the client or the sender
-/// only in their answer to the recipient: with 530, or for policy (5.7) or a bad sender (5.1.7, 5.1.8) in RFC 3463.
-fn is_final(stage: Stage, code: u16, text: &str) -> bool {
-    let text = text.to_ascii_lowercase();
-    let is_our_status = |word: &str| word.starts_with("5.7.") || ["5.1.7", "5.1.8"].contains(&word);
-    let is_about_us = text.split_whitespace().any(is_our_status) || ABOUT_US.iter().any(|words| text.contains(*words));
-    code >= 500 && code != 530 && (stage == Stage::Content || !is_about_us)
 }
 
 fn tls_parameters(host: &str, config: &MailConfig) -> Result<TlsParameters, String> {
@@ -198,13 +193,26 @@ fn about(whom: &str, why: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Write as _;
+    use std::io::{BufRead as _, BufReader, Write as _};
     use std::net::TcpListener;
+    use std::time::Duration;
 
     use lettre::transport::smtp::extension::ClientId;
     use onggi_base::language::Language;
 
-    use super::{Smtp, Stage, is_final};
+    use super::{Mutex, OPEN_TIME_FIRST, Smtp};
+
+    fn client(listener: &TcpListener, open_time: Duration) -> Smtp {
+        Smtp {
+            server: listener.local_addr().unwrap().to_string(),
+            tls: None,
+            starts_plain: true,
+            login: None,
+            from: "onggi@example.com".parse().unwrap(),
+            hello: ClientId::Domain("example.com".into()),
+            open_time: Mutex::new(open_time),
+        }
+    }
 
     /// The list of Korean texts knows these by the words of the library.
     #[tokio::test]
@@ -216,32 +224,30 @@ mod tests {
         ];
         for (greeting, korean) in greetings {
             let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-            let server = listener.local_addr().unwrap().to_string();
+            let smtp = client(&listener, OPEN_TIME_FIRST);
             let greeter = std::thread::spawn(move || listener.accept().unwrap().0.write_all(greeting.as_bytes()));
-            let (from, hello) = ("onggi@example.com".parse().unwrap(), ClientId::Domain("example.com".into()));
-            let smtp = Smtp { server, tls: None, starts_plain: true, login: None, from, hello };
             let Err(why) = smtp.open().await else { panic!("{greeting} was taken for a welcome") };
             assert!(Language::Korean.diagnosis(&why).starts_with(korean), "{why}");
             greeter.join().unwrap().unwrap();
         }
     }
 
-    #[test]
-    fn mail_waits_if_the_settings_may_be_at_fault() {
-        let answers = [
-            (554, "5.7.1 <a@example.com>: Relay access denied", false),
-            (550, "5.7.54 SMTP; not an accepted domain", false),
-            (550, "relay not permitted", false),
-            (530, "Must issue a STARTTLS command first", false),
-            (550, "SMTP authentication is required", false),
-            (550, "5.1.0 <onggi@example.com>: Sender address rejected: User unknown", false),
-            (452, "4.2.2 the mailbox is full", false),
-            (550, "5.1.1 <a@relay.example>: Recipient address rejected: User unknown in relay recipient table", true),
-            (550, "no such mailbox", true),
-        ];
-        for (code, text, expected) in answers {
-            assert_eq!(is_final(Stage::Envelope, code, text), expected, "{text}");
-        }
-        assert!(is_final(Stage::Content, 554, "5.7.1 this is spam"));
+    #[tokio::test]
+    async fn a_server_that_greets_slowly_gets_more_time() {
+        let first_time = Duration::from_millis(10);
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let smtp = client(&listener, first_time);
+        assert!(smtp.open_in_time().await.is_err());
+        // It greets every connection, because the first attempt may not have come as far as making one.
+        std::thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                std::thread::sleep(10 * first_time);
+                let _ = stream.write_all(b"220 here\r\n");
+                for _ in BufReader::new(&stream).lines().map_while(Result::ok) {
+                    let _ = (&stream).write_all(b"250 ok\r\n");
+                }
+            }
+        });
+        assert_eq!(smtp.open_in_time().await.err(), None);
     }
 }

@@ -1,0 +1,144 @@
+//! Decides whether an answer of the mail server refuses one mail for good.
+//! Invariant: a mail is dropped only if the answer blames its recipient or its content. Many servers refuse the client
+//! or the sender only in their answer to the recipient or to the content, and each in words of its own.
+
+/// What servers say about this client or its sender, whatever status code they choose.
+const ABOUT_US: [&str; 23] = [
+    "relaying",
+    "relay not permitted",
+    "relay access",
+    "to relay",
+    "rcpthosts",
+    "authenticat",
+    "not authorized",
+    "helo",
+    "client host",
+    "your ip",
+    "listed",
+    "spamhaus",
+    "sender",
+    "sending",
+    "send as",
+    "sendas",
+    "mail from",
+    "from address",
+    "from header",
+    "not verified",
+    "spf",
+    "dkim",
+    "dmarc",
+];
+
+const ABOUT_RECIPIENT: [&str; 10] = [
+    "recipient",
+    "mailbox",
+    "no such",
+    "user unknown",
+    "unknown user",
+    "not exist",
+    "not found",
+    "not local",
+    "unrouteable",
+    "invalid address",
+];
+
+const ABOUT_CONTENT: [&str; 7] = ["spam", "virus", "content", "too large", "too big", "size", "malware"];
+
+/// Enhanced status codes (RFC 3463, RFC 7505) for a bad address or mailbox of the recipient.
+const OF_RECIPIENT: [&str; 8] = ["5.1.1", "5.1.2", "5.1.3", "5.1.4", "5.1.6", "5.1.10", "5.2.1", "5.2.2"];
+/// Those for a message that is too large. All of 5.6 are about the content, too.
+const OF_SIZE: [&str; 2] = ["5.2.3", "5.3.4"];
+
+/// What the server has answered to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    Recipient,
+    /// The command `DATA`, before the content.
+    Data,
+    Content,
+}
+
+pub struct Refusal<'a> {
+    pub stage: Stage,
+    pub code: u16,
+    pub text: &'a str,
+}
+
+impl Refusal<'_> {
+    /// Returns whether no change of the settings, here or on the server, would get the mail through.
+    pub fn is_final(&self, sender: &str, recipient: &str) -> bool {
+        // An address may contain any word.
+        let text = self.text.to_lowercase().replace(&recipient.to_lowercase(), "");
+        let says = |phrases: &[&str]| phrases.iter().any(|phrase| text.contains(phrase));
+        let is_about_us = self.code == 530 || says(&ABOUT_US) || text.contains(&sender.to_lowercase());
+        if self.code < 500 || is_about_us {
+            return false;
+        }
+        let status = text.split(|c: char| !c.is_ascii_digit() && c != '.').find(|word| is_status(word)).unwrap_or("");
+        let blames_recipient =
+            OF_RECIPIENT.contains(&status) || (!status.starts_with("5.7.") && says(&ABOUT_RECIPIENT));
+        let blames_content = OF_SIZE.contains(&status) || status.starts_with("5.6.") || says(&ABOUT_CONTENT);
+        match self.stage {
+            Stage::Recipient => blames_recipient,
+            Stage::Data => false,
+            Stage::Content => blames_recipient || blames_content,
+        }
+    }
+}
+
+fn is_status(word: &str) -> bool {
+    word.starts_with("5.") && word.split('.').count() == 3
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Stage::{Content, Data, Recipient};
+    use super::*;
+
+    fn is_final((stage, code, text): (Stage, u16, &str)) -> bool {
+        Refusal { stage, code, text }.is_final("onggi@example.com", "sender@relay.example")
+    }
+
+    #[test]
+    fn mail_waits_if_the_settings_may_be_at_fault() {
+        let answers = [
+            (Recipient, 554, "5.7.1 <a@example.com>: Relay access denied"),
+            (Recipient, 550, "5.7.54 SMTP; Unable to accept recipient in non-accepted domain"),
+            (Recipient, 550, "relay not permitted"),
+            (Recipient, 530, "Must issue a STARTTLS command first"),
+            (Recipient, 550, "SMTP authentication is required"),
+            (Recipient, 550, "5.1.0 <onggi@example.com>: Sender address rejected: User unknown"),
+            (Recipient, 553, "5.1.8 domain does not exist for Onggi@example.com"),
+            (Recipient, 550, "Administrative prohibition"),
+            (Recipient, 452, "4.2.2 the mailbox is full"),
+            (Data, 554, "5.5.1 no valid recipients"),
+            (Content, 554, "Message rejected: Email address is not verified."),
+            (Content, 554, "5.2.252 SendAsDenied; the user may not use this mailbox"),
+            (Content, 550, "The from address does not match a verified Sender Identity."),
+            (Content, 550, "5.7.26 This is spam by the DMARC policy"),
+            (Content, 550, "5.4.5 Daily user sending limit exceeded."),
+            (Content, 554, "Transaction failed"),
+        ];
+        for answer in answers {
+            assert!(!is_final(answer), "{answer:?}");
+        }
+    }
+
+    #[test]
+    fn mail_is_dropped_for_its_recipient_or_content() {
+        let answers = [
+            (
+                Recipient,
+                550,
+                "5.1.1 <sender@relay.example>: Recipient address rejected: User unknown in relay recipient table",
+            ),
+            (Recipient, 550, "no such mailbox"),
+            (Recipient, 556, "5.1.10 null MX"),
+            (Content, 554, "5.7.1 this is spam"),
+            (Content, 552, "5.3.4 no room"),
+        ];
+        for answer in answers {
+            assert!(is_final(answer), "{answer:?}");
+        }
+    }
+}
