@@ -35,6 +35,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::hosts::ThisHost;
 use crate::id::{GroupId, OwnerKey, RequestId};
 use crate::metadata::command::{Change, Command};
+use crate::metadata::expiry::LatestTime;
 use crate::metadata::key::GroupSpace;
 use crate::metadata::outcome::Outcome;
 use crate::metadata::view::MetadataView;
@@ -229,6 +230,11 @@ impl MetadataClient {
     /// Returns the time that has come for certain. Whatever deletes or unlocks goes by it.
     pub fn now_ms(&self) -> u64 {
         self.inner.clock.range().earliest_ms
+    }
+
+    /// Returns the time by which whatever grants access is dated and expires.
+    pub fn latest_time(&self) -> LatestTime {
+        LatestTime { unix_ms: self.inner.clock.range().latest_ms }
     }
 
     fn new_request_id(&self, time_ms: u64) -> RequestId {

@@ -149,6 +149,7 @@ impl AdminApi {
             .route(&path("/restores/{backup_ms}/buckets"), post(backup::name_buckets))
             .route(&path("/ldap"), get(ldap::show))
             .route(&path("/ldap/check"), post(ldap::check))
+            .route(&path("/ldap/link"), post(ldap::link))
             .route(&path("/lost"), get(lost::list))
             .route(&path("/lost/owners"), get(lost::owners))
             .route(&path("/lost/declare"), post(lost::declare))

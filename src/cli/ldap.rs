@@ -1,9 +1,9 @@
-//! `onggi admin ldap`: tests the directory's servers, and shows what it says about a person.
+//! `onggi admin ldap`: tests the directory's servers, shows what it says about a person, and links users to it.
 
 use anyhow::{Result, bail, ensure};
 use clap::Subcommand;
 
-use onggi_admin::message::ldap::{CheckLdap, CheckedLdap, LdapAccess, LdapPerson};
+use onggi_admin::message::ldap::{CheckLdap, CheckedLdap, LdapAccess, LdapPerson, LinkLdap};
 use onggi_client::https::AdminClient;
 use onggi_client::language::{self, pick};
 use onggi_client::output;
@@ -15,10 +15,32 @@ pub enum LdapCommand {
         /// The name as it is typed to sign in
         user: Option<String>,
     },
+    /// Give a user, with all files and keys, to a person of the directory, such as one whose entry was created again
+    Link {
+        /// The user here
+        user: String,
+        /// The person's name in the directory, if it differs
+        name: Option<String>,
+    },
 }
 
 pub async fn run(client: &AdminClient, command: LdapCommand, json: bool) -> Result<()> {
-    let LdapCommand::Check { user } = command;
+    match command {
+        LdapCommand::Check { user } => check(client, user, json).await,
+        LdapCommand::Link { user, name } => link(client, LinkLdap { user, name }, json).await,
+    }
+}
+
+async fn link(client: &AdminClient, asked: LinkLdap, json: bool) -> Result<()> {
+    let person: LdapPerson = client.post("/ldap/link", &asked).await?;
+    if json {
+        return output::print_json(&person);
+    }
+    print_person(&person);
+    Ok(())
+}
+
+async fn check(client: &AdminClient, user: Option<String>, json: bool) -> Result<()> {
     let checked: CheckedLdap = client.post("/ldap/check", &CheckLdap { user: user.clone() }).await?;
     if json {
         output::print_json(&checked)?;

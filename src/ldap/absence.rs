@@ -1,51 +1,88 @@
 //! Searches that tell people who have left from people whom wrong settings or permissions hide.
-//! Invariant: none of them uses the filters of the settings.
+//! Invariant: access control hides entries silently (RFC 4511 §4.5.1), so an empty answer proves something only while a
+//! like entry is visible.
 
 use futures::future::BoxFuture;
 use onggi_base::config::ldap::LdapConfig;
 
 use crate::entry::{Person, person_attributes};
-use crate::searches::{NO_ATTRIBUTES, named_group, parts_of};
-use crate::{Connection, Error, Result, filter};
+use crate::searches::{GROUP_NAME, NO_ATTRIBUTES, named_group, parts_of, with_members};
+use crate::{Connection, Error, Result, dn, filter};
+
+const HAS_MEMBERS: &str = "(|(member=*)(uniqueMember=*)(memberUid=*))";
+const IS_GROUP: &str = "(|(objectClass=group)(objectClass=posixGroup)(objectClass=groupOfMembers)\
+                        (objectClass=groupOfNames)(objectClass=groupOfUniqueNames))";
+/// Entries among which a visible person is looked for.
+const SAMPLE: usize = 100;
 
 impl Connection {
-    /// Returns whether the person's entry is locked, or is nowhere in the domain although each base can be read.
-    pub fn is_gone<'a>(&'a mut self, id: &'a str, now_ms: u64) -> BoxFuture<'a, Result<bool>> {
+    /// Looks for a person in the whole domain, without the filter of users. Fails if a base cannot be read.
+    pub fn by_id_in_domain<'a>(&'a mut self, id: &'a str) -> BoxFuture<'a, Result<Option<Person>>> {
         Box::pin(async move {
             let directory = self.directory.clone();
             let config = directory.config();
             let (attribute, value) = parts_of(id)?;
             // A base has an id too, so an empty one passes.
             for base in config.user_bases() {
-                if !self.finds(vec![base], format!("({attribute}=*)")).await? {
-                    return Ok(false);
+                if !self.finds(vec![base.clone()], format!("({attribute}=*)")).await? {
+                    return Err(Error::Unusable(format!("no entry in {base} shows its {attribute}")));
                 }
             }
             let wanted = filter::equal(attribute, &value);
             let mut found = self.search(config.user_bases(), wanted.clone(), person_attributes(config), 1).await?;
             if found.is_empty() {
-                let domains: Vec<String> = config.user_bases().iter().map(|base| domain_of(base).to_owned()).collect();
+                let domains: Vec<String> = config.user_bases().iter().map(|base| dn::domain(base).to_owned()).collect();
                 found = match self.search(domains, wanted, person_attributes(config), 1).await {
                     // The account that searches may be confined to the bases.
                     Err(Error::Unusable(_)) => Vec::new(),
                     elsewhere => elsewhere?,
                 };
             }
-            match found.pop() {
-                Some(entry) => Ok(entry.into_person(config)?.is_locked(now_ms)),
-                None => Ok(true),
-            }
+            found.pop().map(|entry| entry.into_person(config)).transpose()
         })
     }
 
-    /// Returns whether each of `ldap.allowed_groups` is found.
+    /// Returns whether people are visible: one with these ids, or anybody whom the filter of users finds. The account
+    /// that searches may always see itself, and strangers in its container may be other service accounts.
+    pub fn shows_people<'a>(&'a mut self, ids: &'a [String]) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move {
+            let own_dn = self.own_dn().await?;
+            for id in ids {
+                if self.by_id_in_domain(id).await?.is_some_and(|person| !dn::is_same(&person.dn, &own_dn)) {
+                    return Ok(true);
+                }
+            }
+            let directory = self.directory.clone();
+            let config = directory.config();
+            let has_id: String = config.id_attributes.iter().map(|attribute| format!("({attribute}=*)")).collect();
+            let wanted = format!("(&(|{has_id}){})", filter::anybody(config.filter_of_users()));
+            let found = self.search(config.user_bases(), wanted, vec![NO_ATTRIBUTES.into()], SAMPLE).await?;
+            Ok(found.iter().any(|entry| !dn::is_same(dn::parent(&entry.dn), dn::parent(&own_dn))))
+        })
+    }
+
+    /// Returns whether the name and the members of any group are visible, or groups are not searched at all.
+    pub fn shows_groups(&mut self) -> BoxFuture<'_, Result<bool>> {
+        Box::pin(async move {
+            let directory = self.directory.clone();
+            let config = directory.config();
+            let Some(template) = config.filter_of_groups() else { return Ok(true) };
+            let wanted = format!("(&({GROUP_NAME}=*)(|{}{}))", with_members(template), empty_group());
+            let found = self.search(config.group_bases(), wanted, vec![GROUP_NAME.into()], 1).await?;
+            Ok(found.iter().any(|group| group.texts(GROUP_NAME).next().is_some()))
+        })
+    }
+
+    /// Returns whether the name and the members of each of `ldap.allowed_groups` are visible.
     pub fn shows_allowed_groups(&mut self, may_be_empty: bool) -> BoxFuture<'_, Result<bool>> {
         Box::pin(async move {
-            let config = with_default_groups(self.directory.config());
-            let members = config.filter_of_groups().filter(|_| !may_be_empty).map(filter::anybody).unwrap_or_default();
+            let directory = self.directory.clone();
+            let config = directory.config();
+            let or_empty = if may_be_empty { empty_group() } else { String::new() };
             for name in &config.allowed_groups {
-                let named = named_group(name);
-                if !self.finds(config.group_bases(), format!("(&{named}{members})")).await? {
+                let wanted = format!("(&{}(|{HAS_MEMBERS}{or_empty}))", named_group(name));
+                let found = self.search(config.group_bases(), wanted, vec![GROUP_NAME.into()], 1).await?;
+                if found.iter().all(|group| group.texts(GROUP_NAME).next().is_none()) {
                     return Ok(false);
                 }
             }
@@ -56,9 +93,20 @@ impl Connection {
     /// Like `groups`, with the default filter and with nested groups.
     pub fn groups_by_default<'a>(&'a mut self, person: &'a Person) -> BoxFuture<'a, Result<Vec<String>>> {
         Box::pin(async move {
-            let config = with_default_groups(self.directory.config());
+            let config =
+                LdapConfig { group_filter: String::new(), nested_groups: true, ..self.directory.config().clone() };
             self.groups_by(person, &config).await
         })
+    }
+
+    /// Active Directory also takes `name@domain` and `DOMAIN\name` in place of a DN.
+    async fn own_dn(&mut self) -> Result<String> {
+        let bind_dn = self.directory.config().bind_dn.clone();
+        if bind_dn.contains('=') {
+            return Ok(bind_dn);
+        }
+        let name = bind_dn.rsplit('\\').next().and_then(|name| name.split('@').next()).unwrap_or_default();
+        Ok(self.by_name(name).await?.map(|person| person.dn).unwrap_or_default())
     }
 
     async fn finds(&mut self, bases: Vec<String>, wanted: String) -> Result<bool> {
@@ -66,32 +114,8 @@ impl Connection {
     }
 }
 
-fn with_default_groups(config: &LdapConfig) -> LdapConfig {
-    LdapConfig { group_filter: String::new(), nested_groups: true, ..config.clone() }
-}
-
-/// Returns the `dc` components at the end of a DN (RFC 2247), or the whole DN if it has none.
-fn domain_of(dn: &str) -> &str {
-    let mut domain = dn;
-    for (comma, _) in dn.rmatch_indices(',') {
-        let rest = dn[comma + 1..].trim_start();
-        if dn[..comma].ends_with('\\') || !rest.to_ascii_lowercase().starts_with("dc=") {
-            return domain;
-        }
-        domain = rest;
-    }
-    if dn.to_ascii_lowercase().starts_with("dc=") { dn } else { domain }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::domain_of;
-
-    #[test]
-    fn the_domain_is_the_end_of_a_base() {
-        for base in ["DC=a,dc=b", "ou=people,DC=a,dc=b", "ou=서울,ou=people, DC=a,dc=b", r"ou=x\,dc=y,DC=a,dc=b"] {
-            assert_eq!(domain_of(base), "DC=a,dc=b", "{base}");
-        }
-        assert_eq!(domain_of("ou=people,o=kiln"), "ou=people,o=kiln");
-    }
+/// Does not match a group whose members are hidden, because a test of a hidden attribute is undefined, and so is its
+/// negation (RFC 4511 §4.5.1.7).
+fn empty_group() -> String {
+    format!("(&{IS_GROUP}(!{HAS_MEMBERS}))")
 }

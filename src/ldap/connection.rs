@@ -1,20 +1,24 @@
-//! Connections: the choice of a server, TLS, binds, and the limit of time on each step.
-//! Invariant: a connection that should have TLS never goes on without it. Referrals are not followed.
+//! Connections: the choice of a server, binds, and the limit of time on each step.
+//! Invariant: no answer of a server makes a caller panic.
 
+use std::collections::HashSet;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use anyhow::ensure;
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, LdapError, Scope, SearchOptions, SearchResult, parse_filter};
+use ldap3::{Ldap, LdapError, Scope, SearchOptions, SearchResult, parse_filter};
 use onggi_base::config::ldap::LdapConfig;
 use onggi_base::outside::{client_tls, quoted, read_secret};
 use tokio::task::AbortHandle;
-use tokio::time::error::Elapsed;
 use tokio::time::timeout;
+use tokio_rustls::rustls::ClientConfig;
 
 use crate::entry::{Entry, Person};
-use crate::{Error, Result, filter};
+use crate::{Error, Result, dn, filter, transport};
 
 // Result codes (RFC 4511, appendix A).
 const SUCCESS: u32 = 0;
@@ -29,7 +33,7 @@ const PASSWORD_BYTES_MAX: usize = 1024;
 #[derive(Clone)]
 pub struct Directory {
     config: Arc<LdapConfig>,
-    settings: Arc<LdapConnSettings>,
+    tls: Arc<ClientConfig>,
     /// The server to ask first, so that one that hangs does not delay every sign-in.
     preferred: Arc<AtomicUsize>,
 }
@@ -51,8 +55,7 @@ impl Directory {
         let is_sound = of_groups.is_none_or(|of_groups| parse_filter(of_groups).is_ok());
         ensure!(is_sound, "`ldap.group_filter` must be a filter like `(member=%d)`");
         let tls = Arc::new(client_tls(config.ca.as_deref())?);
-        let settings = Arc::new(LdapConnSettings::new().set_config(tls).set_starttls(config.start_tls));
-        Ok(Self { config: Arc::new(config.clone()), settings, preferred: Arc::default() })
+        Ok(Self { config: Arc::new(config.clone()), tls, preferred: Arc::default() })
     }
 
     pub fn config(&self) -> &LdapConfig {
@@ -81,11 +84,8 @@ impl Directory {
     /// `server` is an index into the servers of the settings.
     pub fn connect_to(&self, server: usize) -> BoxFuture<'_, Result<Connection>> {
         Box::pin(async move {
-            let settings = LdapConnSettings::clone(&self.settings);
-            let opening = LdapConnAsync::with_settings(settings, &self.config.servers[server].0);
-            let (driven, ldap) = answered(timeout(self.config.timeout, opening).await)?;
-            // If it fails, so do the requests.
-            let driver = tokio::spawn(driven.drive()).abort_handle();
+            let opening = transport::open(&self.config.servers[server].0, self.config.start_tls, self.tls.clone());
+            let (ldap, driver) = answer(self.config.timeout, opening).await?;
             let mut connection = Connection { directory: self.clone(), server, ldap, driver };
             connection.bind_to_search().await?;
             Ok(connection)
@@ -119,8 +119,8 @@ impl Connection {
     }
 
     async fn bind(&mut self, dn: &str, password: &str) -> Result<bool> {
-        let answer = timeout(self.directory.config.timeout, self.ldap.simple_bind(dn, password)).await;
-        let result = answered(answer).map_err(|error| self.give_up(error))?;
+        let answered = answer(self.directory.config.timeout, self.ldap.simple_bind(dn, password)).await;
+        let result = answered.map_err(|error| self.give_up(error))?;
         match result.rc {
             SUCCESS => Ok(true),
             INVALID_CREDENTIALS => Ok(false),
@@ -136,12 +136,14 @@ impl Connection {
         attributes: Vec<String>,
         enough: usize,
     ) -> Result<Vec<Entry>> {
-        let (time_max, mut entries) = (self.directory.config.timeout, Vec::<Entry>::new());
+        let time_max = self.directory.config.timeout;
+        let mut entries = Vec::new();
+        let mut seen = HashSet::new();
         for base in bases {
             self.ldap.with_search_options(SearchOptions::new().sizelimit(enough as i32));
             let searching = self.ldap.search(&base, Scope::Subtree, &filter, attributes.clone());
-            let answer = timeout(time_max, searching).await;
-            let SearchResult(found, result) = answered(answer).map_err(|error| self.give_up(error))?;
+            let answered = answer(time_max, searching).await;
+            let SearchResult(found, result) = answered.map_err(|error| self.give_up(error))?;
             let why = || format!("the search in {base} failed: {}", quoted(&result.to_string()));
             match result.rc {
                 SUCCESS => {}
@@ -152,7 +154,7 @@ impl Connection {
             for entry in found.into_iter().take(enough) {
                 let entry = Entry::parse(entry).ok_or_else(|| Error::Unusable("an entry is malformed".into()))?;
                 // One base may lie in another.
-                if entries.iter().all(|known| known.dn != entry.dn) {
+                if seen.insert(dn::key(&entry.dn)) {
                     entries.push(entry);
                 }
             }
@@ -178,13 +180,16 @@ fn can_prove(password: &str) -> bool {
     !password.is_empty() && !password.contains('\0') && password.len() <= PASSWORD_BYTES_MAX
 }
 
-fn answered<T>(answer: std::result::Result<ldap3::result::Result<T>, Elapsed>) -> Result<T> {
-    let why = match answer {
-        Ok(Ok(answer)) => return Ok(answer),
-        Ok(Err(LdapError::OpSend { .. } | LdapError::ResultRecv { .. } | LdapError::EndOfStream)) => {
-            "the server has closed the connection".to_owned()
+/// Every call of `ldap3` goes through here. `transport` checks the form of each answer, but the library also panics if an
+/// answer is of another kind than its request.
+async fn answer<T>(time_max: Duration, request: impl Future<Output = ldap3::result::Result<T>>) -> Result<T> {
+    let why = match timeout(time_max, AssertUnwindSafe(request).catch_unwind()).await {
+        Ok(Ok(Ok(answer))) => return Ok(answer),
+        Ok(Ok(Err(LdapError::OpSend { .. } | LdapError::ResultRecv { .. } | LdapError::EndOfStream))) => {
+            "the server has closed the connection, or its answer is not valid LDAP".to_owned()
         }
-        Ok(Err(error)) => quoted(&error.to_string()),
+        Ok(Ok(Err(error))) => quoted(&error.to_string()),
+        Ok(Err(_panic)) => "the server's answer is not valid LDAP".to_owned(),
         Err(_) => "no answer within `ldap.timeout`".to_owned(),
     };
     Err(Error::Unreachable(why))

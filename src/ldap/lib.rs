@@ -5,9 +5,12 @@
 
 mod absence;
 mod connection;
+mod dn;
 mod entry;
 mod filter;
 mod searches;
+mod transport;
+mod validity;
 
 pub use connection::{Connection, Directory};
 pub use entry::Person;

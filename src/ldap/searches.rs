@@ -8,7 +8,7 @@ use onggi_base::config::ldap::LdapConfig;
 use onggi_base::outside::quoted;
 
 use crate::entry::{Person, person_attributes};
-use crate::{Connection, Error, Result, filter};
+use crate::{Connection, Error, Result, dn, filter};
 
 const NAME_BYTES_MAX: usize = 256;
 /// A token of Active Directory holds about as many.
@@ -25,11 +25,7 @@ impl Connection {
     /// Takes the name as people type it.
     pub fn by_name<'a>(&'a mut self, name: &'a str) -> BoxFuture<'a, Result<Option<Person>>> {
         Box::pin(async move {
-            let name = name.trim();
-            if name.is_empty() || name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
-                return Ok(None);
-            }
-            let wanted = filter::filled(self.directory.config().filter_of_users(), name, "");
+            let Some(wanted) = named_person(self.directory.config(), name) else { return Ok(None) };
             self.only_person(wanted).await
         })
     }
@@ -37,16 +33,35 @@ impl Connection {
     /// Finds a person only as long as the filter of users matches them.
     pub fn by_id<'a>(&'a mut self, id: &'a str) -> BoxFuture<'a, Result<Option<Person>>> {
         Box::pin(async move {
-            let (attribute, value) = parts_of(id)?;
             let anybody = filter::anybody(self.directory.config().filter_of_users());
-            let wanted = format!("(&{}{anybody})", filter::equal(attribute, &value));
-            let found = self.only_person(wanted).await?;
-            // The settings may prefer another attribute by now.
-            Ok(found.map(|mut person| {
-                id.clone_into(&mut person.id);
-                person
-            }))
+            self.with_id(id, anybody).await
         })
+    }
+
+    /// Finds whom a typed name means. `id` is of the person whose user has this name. After a rename in the directory,
+    /// the old name means them only until somebody else gets it: a namesake's password would lock them out.
+    pub fn by_name_of_user<'a>(&'a mut self, name: &'a str, id: &'a str) -> BoxFuture<'a, Result<Option<Person>>> {
+        Box::pin(async move {
+            if let Some(wanted) = named_person(self.directory.config(), name) {
+                if let Some(person) = self.with_id(id, wanted.clone()).await? {
+                    return Ok(Some(person));
+                }
+                if let Some(namesake) = self.only_person(wanted).await? {
+                    return Ok(Some(namesake));
+                }
+            }
+            self.by_id(id).await
+        })
+    }
+
+    async fn with_id(&mut self, id: &str, condition: String) -> Result<Option<Person>> {
+        let (attribute, value) = parts_of(id)?;
+        let found = self.only_person(format!("(&{}{condition})", filter::equal(attribute, &value))).await?;
+        // The settings may prefer another attribute by now.
+        Ok(found.map(|mut person| {
+            id.clone_into(&mut person.id);
+            person
+        }))
     }
 
     async fn only_person(&mut self, wanted: String) -> Result<Option<Person>> {
@@ -60,7 +75,7 @@ impl Connection {
         found.pop().map(|entry| entry.into_person(config)).transpose()
     }
 
-    /// Returns the names of the person's groups, sorted.
+    /// Returns all names of the person's groups, sorted.
     pub fn groups<'a>(&'a mut self, person: &'a Person) -> BoxFuture<'a, Result<Vec<String>>> {
         Box::pin(async move {
             let directory = self.directory.clone();
@@ -76,7 +91,8 @@ impl Connection {
     ) -> BoxFuture<'a, Result<Vec<String>>> {
         Box::pin(async move {
             let Some(template) = config.filter_of_groups() else { return Ok(Vec::new()) };
-            let mut waiting = vec![filter::filled(template, &person.name, &person.dn)];
+            let mut waiting: Vec<String> =
+                person.names.iter().map(|name| filter::filled(template, name, &person.dn)).collect();
             if let Some(sid) = &person.primary_group {
                 waiting.push(filter::equal("objectSid", sid));
             }
@@ -86,11 +102,11 @@ impl Connection {
                 let wanted = format!("(|{})", members.concat());
                 let found = self.search(config.group_bases(), wanted, vec![GROUP_NAME.into()], GROUPS_MAX + 1).await?;
                 for group in found {
-                    if seen.insert(group.dn.clone()) && config.nested_groups {
+                    if seen.insert(dn::key(&group.dn)) && config.nested_groups {
                         // With its name, a group would get the groups of a person who has the same name.
                         waiting.push(filter::filled(template, &group.dn, &group.dn));
                     }
-                    names.extend(group.text(GROUP_NAME).map(String::from));
+                    names.extend(group.texts(GROUP_NAME).map(String::from));
                 }
                 if seen.len() > GROUPS_MAX {
                     let dn = quoted(&person.dn);
@@ -109,15 +125,11 @@ impl Connection {
             let directory = self.directory.clone();
             let config = directory.config();
             let Some(template) = config.filter_of_groups() else { return Ok(Vec::new()) };
-            let mut members = filter::anybody(template);
-            // A matching rule, like Active Directory's for nested groups, takes no `*`.
-            if parse_filter(&members).is_err() {
-                members = "(member=*)".to_owned();
-            }
+            let members = with_members(template);
             let names: Vec<String> = config.team_groups.iter().map(|name| named_group(name)).collect();
             let wanted = format!("(&(|{}){members})", names.concat());
             let found = self.search(config.group_bases(), wanted, vec![GROUP_NAME.into()], LISTED_MAX).await?;
-            Ok(found.iter().filter_map(|group| group.text(GROUP_NAME).map(String::from)).collect())
+            Ok(found.iter().flat_map(|group| group.texts(GROUP_NAME)).map(String::from).collect())
         })
     }
 
@@ -139,6 +151,22 @@ impl Connection {
             Ok(())
         })
     }
+}
+
+/// Returns `None` if nobody can have the name.
+fn named_person(config: &LdapConfig, name: &str) -> Option<String> {
+    let name = name.trim();
+    if name.is_empty() || name.len() > NAME_BYTES_MAX || name.contains(char::is_control) {
+        return None;
+    }
+    Some(filter::filled(config.filter_of_users(), name, ""))
+}
+
+/// Returns the filter for the groups in which the template finds any member.
+pub fn with_members(template: &str) -> String {
+    let members = filter::anybody(template);
+    // A matching rule, like Active Directory's for nested groups, takes no `*`.
+    if parse_filter(&members).is_ok() { members } else { "(member=*)".to_owned() }
 }
 
 /// Returns the filter for a group's name in the settings, where a `*` at the end stands for any ending.

@@ -3,14 +3,12 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::time::SystemTime;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
-use onggi_base::http::timestamp::unix_seconds;
 use onggi_gateway::extension::Inside;
 use onggi_s3::reply::{self, Reply, ReplyBody};
 use onggi_services::{Error, Services};
@@ -56,7 +54,7 @@ async fn authenticate(services: &Services, token: &str) -> Result<Caller> {
         let claims: Claims = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(signed.split_once('.')?.1).ok()?).ok()?;
         Some((signed, URL_SAFE_NO_PAD.decode(signature).ok()?, claims))
     };
-    let is_current = |(_, _, claims): &(_, _, Claims)| claims.exp > unix_seconds(SystemTime::now());
+    let is_current = |(_, _, claims): &(_, _, Claims)| claims.exp > services.accounts.latest_time().unix_seconds();
     let (signed, signature, claims) = parse().filter(is_current).ok_or_else(Fault::denied)?;
     let credentials = match services.identity.credentials(&claims.sub).await {
         Err(Error::UnknownAccessKey | Error::Disabled) => return Err(Fault::denied()),

@@ -11,6 +11,7 @@ mod exchange;
 pub mod factors;
 mod failures;
 mod grants;
+mod group_links;
 pub mod handover;
 pub mod identity;
 pub mod ldap;
@@ -26,6 +27,7 @@ use std::time::{Duration, Instant};
 
 use onggi_cluster::id::{GrantId, UserId};
 use onggi_cluster::metadata::account::{self, AccessKeyRecord, GrantRecord, PasswordRecord, TokenHash, UserRecord};
+use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_cluster::metadata::master_keys::MasterKeys;
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
@@ -88,14 +90,19 @@ struct Account {
 impl AccountService {
     pub(super) fn new(metadata: MetadataAccess, master_key: &MasterKeys) -> Self {
         Self {
+            seals: Arc::new(Seals::new(master_key, metadata.clone())),
             metadata,
             hasher: PasswordHasher::new(),
             ldap: None,
             failures: Arc::new(Failures::new(Instant::now())),
-            seals: Arc::new(Seals::new(master_key)),
             recent: Arc::default(),
             touches: Arc::new(Semaphore::new(TOUCHES_MAX)),
         }
+    }
+
+    /// Returns the time by which whatever grants access is dated and expires.
+    pub fn latest_time(&self) -> LatestTime {
+        self.metadata.latest_time()
     }
 
     async fn account(&self, user: UserId) -> Result<Option<Account>> {

@@ -15,6 +15,7 @@ pub mod concatenation;
 pub mod content_hash;
 pub mod contents;
 pub mod dav;
+pub(crate) mod departure;
 pub(crate) mod drive_bucket;
 mod edits;
 pub mod entries;

@@ -18,6 +18,7 @@ pub(super) fn fill(bytes: &mut [u8]) {
     rand::fill(bytes);
 }
 
+/// The wall clock, for dates that are only shown. What expires goes by `MetadataAccess::latest_time` or `earliest_ms`.
 pub(super) fn unix_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }

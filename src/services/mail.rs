@@ -127,11 +127,12 @@ impl MailService {
     }
 
     pub async fn own_mail(&self, caller: &Caller) -> accounts::Result<OwnMail> {
-        let (user, now_ms) = (by_mail::manager(caller)?, self.metadata.now_ms());
+        let user = by_mail::manager(caller)?;
+        let now = self.metadata.latest_time();
         let own = self.metadata.read_system(move |view| {
             let Some(recipient) = query::recipient(view, user)? else { return Ok(None) };
             let link = query::mail_link(view, &recipient, MailKind::Address)?;
-            let pending = link.filter(|link| now_ms < link.expires_ms).map(|link| link.address);
+            let pending = link.filter(|link| !now.has_reached(link.expires_ms)).map(|link| link.address);
             Ok(Some(OwnMail { recipient, pending }))
         });
         Ok(own.await?.ok_or(Error::Refused(Refusal::NoSuchUser))?)
@@ -185,8 +186,18 @@ pub(crate) async fn follow_address(metadata: &MetadataAccess, user: UserId, addr
     commit(metadata, MailChange::SetMailAddress { user, address, is_managed: true }).await
 }
 
+/// Like `follow_address`, for all addresses that a directory has. The present one stays as long as it is among them.
+pub(crate) async fn follow_addresses(metadata: &MetadataAccess, user: UserId, addresses: &[String]) -> Result<()> {
+    let valid: Vec<String> =
+        addresses.iter().filter_map(|address| Some(MailAddress::parse(address).ok()?.text())).collect();
+    let Some(first) = valid.first() else { return forget_followed_address(metadata, user).await };
+    let present = read_recipient(metadata, user).await?.and_then(|known| known.contact.address);
+    let kept = valid.iter().find(|address| present.as_ref() == Some(*address));
+    follow_address(metadata, user, kept.unwrap_or(first)).await
+}
+
 /// Removes the address of a person for whom the directory has none any more. One that was set here stays.
-pub(crate) async fn forget_followed_address(metadata: &MetadataAccess, user: UserId) -> Result<()> {
+async fn forget_followed_address(metadata: &MetadataAccess, user: UserId) -> Result<()> {
     if !read_recipient(metadata, user).await?.is_some_and(|known| known.contact.is_managed) {
         return Ok(());
     }

@@ -14,6 +14,7 @@ use onggi_cluster::id::{GroupId, OwnerKey, UserId};
 use onggi_cluster::metadata::acl::Acl;
 use onggi_cluster::metadata::bucket::{self, BucketNameRecord, BucketRecord};
 use onggi_cluster::metadata::command::Change;
+use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_cluster::metadata::limits::{check_change, check_text};
 use onggi_cluster::metadata::object::command::{VersionSelector, WriteCondition};
 use onggi_cluster::metadata::object::{self, VersionKind, VersionOptions};
@@ -71,14 +72,16 @@ impl MetadataAccess {
         self.client.leads_system()
     }
 
-    /// Returns the time that has come for certain, whatever this machine's clock says.
-    pub fn now_ms(&self) -> u64 {
+    /// Returns the time that has come for certain, whatever this machine's clock says. Whatever deletes or unlocks goes
+    /// by it.
+    pub fn earliest_ms(&self) -> u64 {
         self.client.now_ms()
     }
 
-    /// Returns the latest time that it may be. It is after `now_ms` only while a clock is in doubt.
-    pub fn latest_ms(&self) -> u64 {
-        self.client.clock().range().latest_ms
+    /// Returns the time by which whatever grants access is dated and expires. It is after `earliest_ms` only while a
+    /// clock is in doubt.
+    pub fn latest_time(&self) -> LatestTime {
+        self.client.latest_time()
     }
 
     /// Fails if some node has an older release. Required for changes that older releases do not know.

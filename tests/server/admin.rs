@@ -187,6 +187,7 @@ const ROUTES: &[(Method, &str)] = &[
     (Method::GET, "/usage"),
     (Method::GET, "/ldap"),
     (Method::POST, "/ldap/check"),
+    (Method::POST, "/ldap/link"),
     (Method::GET, "/lost"),
     (Method::GET, "/lost/owners"),
     (Method::POST, "/lost/declare"),

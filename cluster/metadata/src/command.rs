@@ -9,6 +9,7 @@ use onggi_storage_engine::error::Error;
 use onggi_storage_engine::format::{Decoder, Encoder, Level};
 
 use crate::account::team::TeamChange;
+use crate::expiry::LatestTime;
 use crate::field::Field;
 use crate::id::{GroupId, OwnerKey, RequestId};
 use crate::membership::RangeRecord;
@@ -103,6 +104,11 @@ impl Command {
             Change::DatedOwner { date_ms, .. } => date_ms.max(self.time_ms),
             Change::System(_) | Change::Owner { .. } | Change::Group { .. } => self.time_ms,
         }
+    }
+
+    /// Returns the time by which the command dates and checks grants.
+    pub fn latest(&self) -> LatestTime {
+        LatestTime { unix_ms: self.date_ms() }
     }
 
     /// Encodes the command in the form that every release can read.

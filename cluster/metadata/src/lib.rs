@@ -14,6 +14,7 @@ pub mod bucket;
 pub mod command;
 pub mod contents;
 pub mod error;
+pub mod expiry;
 pub mod field;
 pub mod id;
 pub mod key;

@@ -24,9 +24,9 @@ const PLAUSIBLE_FROM_MS: i64 = 1_735_689_600_000;
 /// The true time is between these two. They are equal unless a clock is in doubt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeRange {
-    /// Decides what has expired.
+    /// Decides what is deleted or unlocked.
     pub earliest_ms: u64,
-    /// Dates what is written, so that it does not expire early.
+    /// Dates what is written, so that it is not deleted early, and decides which grants have expired.
     pub latest_ms: u64,
 }
 

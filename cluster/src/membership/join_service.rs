@@ -174,7 +174,7 @@ impl Membership {
     /// Returns a new token, which is not recorded yet.
     pub(crate) fn new_token(&self, lifetime: Duration) -> NewToken {
         let now_ms = self.now_ms();
-        let expires_ms = now_ms.saturating_add(u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX));
+        let expires_ms = self.inner.metadata.latest_time().after(lifetime);
         let mut token = [0; 16];
         self.inner.environment.random.fill(&mut token);
         NewToken { token: TokenId(token), now_ms, expires_ms }

@@ -17,6 +17,16 @@ pub struct CheckLdap {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LinkLdap {
+    /// The user here.
+    pub user: String,
+    /// The person's name in the directory, if it is not the user's.
+    #[serde(default)]
+    pub name: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CheckedLdap {
     pub servers: Vec<LdapServer>,
     /// `None` if nobody was asked for or found.

@@ -1,4 +1,4 @@
-//! The LDAP directory, as the answering machine reaches it: `GET /ldap`, `POST /ldap/check`
+//! The LDAP directory, as the answering machine reaches it: `GET /ldap`, `POST /ldap/check`, `POST /ldap/link`
 
 use axum::Json;
 use axum::extract::State;
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use onggi_services::accounts::ldap::{LdapService, Profile, Verdict};
 
 use crate::error::{AdminError, Result};
-use crate::message::ldap::{CheckLdap, CheckedLdap, Ldap, LdapAccess, LdapPerson, LdapServer};
+use crate::message::ldap::{CheckLdap, CheckedLdap, Ldap, LdapAccess, LdapPerson, LdapServer, LinkLdap};
 use crate::operations::wire;
 use crate::router::AdminApi;
 
@@ -16,9 +16,7 @@ pub async fn show(State(api): State<AdminApi>) -> Json<Ldap> {
 
 pub async fn check(State(api): State<AdminApi>, body: Bytes) -> Result<Json<CheckedLdap>> {
     let CheckLdap { user } = wire::parse(&body)?;
-    let Some(ldap) = &api.services.ldap else {
-        return Err(AdminError::conflict("this server has no directory: set `ldap.servers` (docs/ldap.md)"));
-    };
+    let ldap = directory(&api)?;
     let problems = ldap.try_servers().await;
     let servers = urls(ldap).into_iter().zip(problems).map(|(url, problem)| LdapServer { url, problem }).collect();
     let mut checked = CheckedLdap { servers, person: None, problem: None };
@@ -30,6 +28,19 @@ pub async fn check(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Chec
         }
     }
     Ok(Json(checked))
+}
+
+pub async fn link(State(api): State<AdminApi>, body: Bytes) -> Result<Json<LdapPerson>> {
+    let LinkLdap { user, name } = wire::parse(&body)?;
+    let ldap = directory(&api)?;
+    let user = api.services.identity.user_by_name(&user).await?;
+    let profile = api.services.accounts.link_to_directory(ldap, &user, name.as_ref().unwrap_or(&user.name)).await?;
+    Ok(Json(person(&api, ldap, profile).await?))
+}
+
+fn directory(api: &AdminApi) -> Result<&LdapService> {
+    let missing = || AdminError::conflict("this server has no directory: set `ldap.servers` (docs/ldap.md)");
+    api.services.ldap.as_ref().ok_or_else(missing)
 }
 
 fn urls(ldap: &LdapService) -> Vec<String> {
@@ -48,5 +59,6 @@ async fn person(api: &AdminApi, ldap: &LdapService, profile: Profile) -> Result<
         Verdict::NotAllowed => LdapAccess::NotAllowed,
     };
     let Profile { person, groups, teams, .. } = profile;
-    Ok(LdapPerson { dn: person.dn, name: person.name, mail: person.mail, groups, teams, access, user })
+    let mail = person.mail_addresses.into_iter().next();
+    Ok(LdapPerson { dn: person.dn, name: person.name, mail, groups, teams, access, user })
 }

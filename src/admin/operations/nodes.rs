@@ -1,6 +1,6 @@
 //! Nodes and the tokens with which they join: `GET /cluster`, `/nodes`, `/tokens`
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use axum::Json;
 use axum::extract::{Path, State};
@@ -8,6 +8,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use onggi_cluster::id::{NodeId, TokenId};
 use onggi_cluster::membership::check_zone;
+use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_cluster::metadata::membership::{GroupRecord, JoinTokenRecord, NodeRecord, NodeState, NodeUpdate};
 use onggi_cluster::metadata::volume::domains_missing;
 use onggi_cluster::placement::{CopyProgress, GroupProgress, Progress};
@@ -120,15 +121,15 @@ pub async fn create_token(State(api): State<AdminApi>, body: Bytes) -> Result<Js
 }
 
 pub async fn list_tokens(State(api): State<AdminApi>) -> Result<Json<Tokens>> {
-    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
+    let now = api.services.accounts.latest_time();
     let records = api.services.cluster.join_tokens().await?;
-    Ok(Json(Tokens { tokens: records.into_iter().map(|record| token(record, now_ms)).collect() }))
+    Ok(Json(Tokens { tokens: records.into_iter().map(|record| token(record, now)).collect() }))
 }
 
-fn token(record: JoinTokenRecord, now_ms: u64) -> Token {
+fn token(record: JoinTokenRecord, now: LatestTime) -> Token {
     let state = match record.used_by {
         Some(_) => "used",
-        None if record.expires_ms <= now_ms => "expired",
+        None if !now.is_between(record.created_ms, record.expires_ms) => "expired",
         None => "unused",
     };
     Token {

@@ -6,8 +6,6 @@ pub mod editor;
 mod page;
 mod token;
 
-use std::time::SystemTime;
-
 use axum::body::Body;
 use axum::extract::{FromRequestParts, Path, State};
 use axum::response::{IntoResponse, Response};
@@ -16,7 +14,6 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderName, StatusCode};
 use onggi_base::admission::ticket::{self, Sender};
 use onggi_base::observability::access;
-use onggi_base::observability::recent::unix_ms;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::tree::RevisionRecord;
 use onggi_cluster::metadata::tree::command::At;
@@ -76,7 +73,7 @@ impl FromRequestParts<DriveApi> for Opened {
     async fn from_request_parts(head: &mut Parts, api: &DriveApi) -> Result<Self> {
         let Proof { access_token } = request::query(&head.uri)?;
         let id = Path::<String>::from_request_parts(head, api).await.map(|id| id.0).unwrap_or_default();
-        let token = Token::open(api.office_tokens(), &access_token, unix_ms(SystemTime::now()));
+        let token = Token::open(api.office_tokens(), &access_token, api.accounts().latest_time());
         let token = token.filter(|token| api.editor().is_some() && token.file_id() == id);
         let token = token.ok_or(AuthError(AccountError::InvalidToken))?;
         let user = api.accounts().principal_under(token.user, token.grant).await.map_err(AuthError)?;

@@ -7,13 +7,17 @@ use std::time::{Duration, Instant};
 
 use onggi_cluster::id::{GrantId, UserId};
 use onggi_cluster::metadata::account::{GrantKind, GrantRecord, TouchGrant};
+use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_storage_engine::env::spawn;
 
 use crate::access::standing;
 use crate::accounts::token::{Token, TokenKind, same};
-use crate::accounts::{Account, AccountError, AccountService, CONSOLE_LIFE, Result, ms, user_name};
-use crate::{Error, Principal, fresh};
+use crate::accounts::{
+    ACCESS_TOKEN_LIFE, Account, AccountError, AccountService, CONSOLE_LIFE, REFRESH_TOKEN_LIFE, Result,
+    SHOWN_CODE_LIFE, ms, user_name,
+};
+use crate::{Error, Principal};
 
 /// Precision of the last use of a grant: its record changes at most once in this time.
 const TOUCH_INTERVAL: Duration = Duration::from_secs(60 * 60);
@@ -62,25 +66,26 @@ impl AccountService {
     }
 
     async fn holder(&self, token: &Token) -> Result<Caller> {
-        let (now, hash) = (Instant::now(), token.hash());
-        if let Some(caller) = self.recent.get(&hash, now) {
+        let read_at = Instant::now();
+        let hash = token.hash();
+        if let Some(caller) = self.recent.get(&hash, read_at) {
             return Ok(caller);
         }
         let (grant, account) = futures::try_join!(self.grant(token.user, token.grant), self.account(token.user))?;
         let (grant, account) = grant.zip(account).ok_or(AccountError::InvalidToken)?;
-        let now_ms = fresh::unix_ms();
-        let proof = holds(&grant, token, now_ms)?;
-        if !account.admits(&grant, now_ms) {
+        let now = self.latest_time();
+        let proof = holds(&grant, token, now)?;
+        if !account.admits(&grant, now) {
             return Err(AccountError::InvalidToken);
         }
-        self.note_use(token, &grant, now_ms);
+        self.note_use(token, &grant, now);
         let caller = Caller {
             principal: Principal::new(account.user, String::new()),
             device: grant.name,
             grant: grant.grant,
             proof,
         };
-        self.recent.put(now, hash, caller.clone());
+        self.recent.put(read_at, hash, caller.clone());
         Ok(caller)
     }
 
@@ -114,18 +119,18 @@ impl AccountService {
 
     async fn user_under(&self, user: UserId, grant: GrantId) -> Result<Principal> {
         let (grant, account) = futures::try_join!(self.grant(user, grant), self.account(user))?;
-        let valid = grant.zip(account).filter(|(grant, account)| account.admits(grant, fresh::unix_ms()));
+        let valid = grant.zip(account).filter(|(grant, account)| account.admits(grant, self.latest_time()));
         let (_, account) = valid.ok_or(AccountError::InvalidToken)?;
         Ok(Principal::new(account.user, String::new()))
     }
 
     /// Records the last use in the background, so that the request does not wait.
-    fn note_use(&self, token: &Token, grant: &GrantRecord, now_ms: u64) {
-        if now_ms.saturating_sub(grant.used_ms) < ms(TOUCH_INTERVAL) {
+    fn note_use(&self, token: &Token, grant: &GrantRecord, now: LatestTime) {
+        if now.unix_ms.saturating_sub(grant.used_ms) < ms(TOUCH_INTERVAL) {
             return;
         }
         let Ok(permit) = self.touches.clone().try_acquire_owned() else { return };
-        let expires_ms = (grant.kind == GrantKind::Console).then(|| now_ms + ms(CONSOLE_LIFE));
+        let expires_ms = (grant.kind == GrantKind::Console).then(|| now.after(CONSOLE_LIFE));
         let (accounts, user) = (self.clone(), token.user);
         let change = OwnerChange::TouchGrant(TouchGrant { grant: grant.grant, expires_ms, under: None });
         spawn(async move {
@@ -138,13 +143,13 @@ impl AccountService {
 }
 
 /// Checks that the token belongs to the grant and has not expired.
-fn holds(grant: &GrantRecord, token: &Token, now_ms: u64) -> Result<ProofKind> {
+fn holds(grant: &GrantRecord, token: &Token, now: LatestTime) -> Result<ProofKind> {
     let hash = token.hash();
     match (token.kind, &grant.kind) {
         (TokenKind::Access, GrantKind::SignIn { .. }) => {
             let access = grant.access.iter().find(|access| same(&access.token, &hash));
             // A token that is not in the list was displaced by a newer one or never existed. A refresh shows which.
-            match access.is_some_and(|access| now_ms < access.expires_ms) {
+            match access.is_some_and(|access| now.is_within(access.expires_ms, ACCESS_TOKEN_LIFE)) {
                 true => Ok(ProofKind::AccessToken),
                 false => Err(AccountError::ExpiredToken),
             }
@@ -163,12 +168,18 @@ fn check_csrf(token: &Token, sent: Option<&str>) -> Result<()> {
 
 impl Account {
     /// Returns whether a grant of this user is still valid.
-    pub(super) fn admits(&self, grant: &GrantRecord, now_ms: u64) -> bool {
+    pub(super) fn admits(&self, grant: &GrantRecord, now: LatestTime) -> bool {
         let stands_under = self.password.as_ref().map(|password| match grant.kind {
             GrantKind::AppPassword => password.app_passwords,
             GrantKind::SignIn { .. } | GrantKind::Console | GrantKind::Code(_) => password.sign_ins,
         });
-        let is_alive = grant.expires_ms.is_none_or(|expires_ms| now_ms < expires_ms);
+        let life = match grant.kind {
+            GrantKind::AppPassword => Duration::MAX,
+            GrantKind::SignIn { .. } => REFRESH_TOKEN_LIFE,
+            GrantKind::Console => CONSOLE_LIFE,
+            GrantKind::Code(_) => SHOWN_CODE_LIFE,
+        };
+        let is_alive = grant.expires_ms.is_none_or(|expires_ms| now.is_within(expires_ms, life));
         self.user.enabled && is_alive && stands_under == Some(grant.under)
     }
 }
@@ -212,11 +223,15 @@ mod tests {
         AccessToken, GrantKind, GrantRecord, PasswordHash, PasswordRecord, UserRecord,
     };
 
-    use crate::accounts::access::{check_csrf, holds};
+    use crate::accounts::access::{LatestTime, check_csrf, holds};
     use crate::accounts::token::{Token, TokenKind};
     use crate::accounts::{Account, AccountError};
 
     const NOW_MS: u64 = 1_000_000;
+
+    fn at(unix_ms: u64) -> LatestTime {
+        LatestTime { unix_ms }
+    }
 
     fn account(enabled: bool, sign_ins: u64, app_passwords: u64) -> Account {
         let user =
@@ -250,15 +265,15 @@ mod tests {
     fn a_grant_holds_for_an_enabled_user_under_the_same_password_until_it_expires() {
         let sign_in = grant(GrantKind::SignIn { rotates: true }, &token(TokenKind::Access));
         let app_password = grant(GrantKind::AppPassword, &token(TokenKind::AppPassword));
-        assert!(account(true, 3, 9).admits(&sign_in, NOW_MS));
-        assert!(!account(false, 3, 9).admits(&sign_in, NOW_MS), "disabled");
-        assert!(!account(true, 4, 3).admits(&sign_in, NOW_MS), "the password was changed");
-        assert!(account(true, 4, 3).admits(&app_password, NOW_MS), "app passwords stay valid");
-        assert!(!account(true, 3, 4).admits(&app_password, NOW_MS), "unless an operator set it");
-        assert!(!Account { password: None, ..account(true, 3, 3) }.admits(&sign_in, NOW_MS));
+        assert!(account(true, 3, 9).admits(&sign_in, at(NOW_MS)));
+        assert!(!account(false, 3, 9).admits(&sign_in, at(NOW_MS)), "disabled");
+        assert!(!account(true, 4, 3).admits(&sign_in, at(NOW_MS)), "the password was changed");
+        assert!(account(true, 4, 3).admits(&app_password, at(NOW_MS)), "app passwords stay valid");
+        assert!(!account(true, 3, 4).admits(&app_password, at(NOW_MS)), "unless an operator set it");
+        assert!(!Account { password: None, ..account(true, 3, 3) }.admits(&sign_in, at(NOW_MS)));
         let expiring = GrantRecord { expires_ms: Some(NOW_MS), ..sign_in };
-        assert!(account(true, 3, 9).admits(&expiring, NOW_MS - 1));
-        assert!(!account(true, 3, 9).admits(&expiring, NOW_MS));
+        assert!(account(true, 3, 9).admits(&expiring, at(NOW_MS - 1)));
+        assert!(!account(true, 3, 9).admits(&expiring, at(NOW_MS)));
     }
 
     #[test]
@@ -268,7 +283,7 @@ mod tests {
         let opens = |kind: GrantKind| {
             let of = |token_kind| {
                 let token = token(token_kind);
-                holds(&grant(kind.clone(), &token), &token, NOW_MS - 1).is_ok()
+                holds(&grant(kind.clone(), &token), &token, at(NOW_MS - 1)).is_ok()
             };
             kinds.map(of)
         };
@@ -281,8 +296,8 @@ mod tests {
     fn an_access_token_expires_before_its_sign_in() {
         let access = token(TokenKind::Access);
         let sign_in = grant(GrantKind::SignIn { rotates: true }, &access);
-        assert!(matches!(holds(&sign_in, &access, NOW_MS), Err(AccountError::ExpiredToken)));
-        assert!(matches!(holds(&sign_in, &token(TokenKind::Access), 1), Err(AccountError::ExpiredToken)));
+        assert!(matches!(holds(&sign_in, &access, at(NOW_MS)), Err(AccountError::ExpiredToken)));
+        assert!(matches!(holds(&sign_in, &token(TokenKind::Access), at(1)), Err(AccountError::ExpiredToken)));
     }
 
     #[test]

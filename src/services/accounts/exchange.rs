@@ -9,14 +9,15 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::{AccessToken, CodeTerms, GrantKind, GrantRecord, RenewGrant};
+use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_cluster::metadata::outcome::Outcome;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
+use crate::Secret;
 use crate::accounts::token::{Token, TokenKind};
-use crate::accounts::{ACCESS_TOKEN_LIFE, AccountError, AccountService, REFRESH_TOKEN_LIFE, Result, ms};
-use crate::{Secret, fresh};
+use crate::accounts::{ACCESS_TOKEN_LIFE, AccountError, AccountService, REFRESH_TOKEN_LIFE, Result};
 
 /// The tokens. They cannot be shown again.
 #[derive(Clone, Debug)]
@@ -50,14 +51,14 @@ impl AccountService {
             let grant = self.grant_of(&code).await?;
             let GrantKind::Code(terms) = &grant.kind else {
                 // The code already became a sign-in. `apply` detects the second use and ends the sign-in.
-                return self.exchange(&code, Terms::of_sign_in(&code, true)).await;
+                return self.exchange(&code, Terms::of_sign_in(&code, true, self.latest_time())).await;
             };
             let CodeTerms { challenge, redirect_uri, offline, .. } = terms;
             let is_met = Challenge(*challenge).is_met_by(redeem.verifier);
             if !is_met || redirect_uri.as_deref() != redeem.redirect_uri || grant.client != redeem.client {
                 return Err(AccountError::InvalidToken);
             }
-            self.exchange(&code, Terms::of_code(&code, *offline)).await
+            self.exchange(&code, Terms::of_code(&code, *offline, self.latest_time())).await
         };
         self.counted(redeemed.await, address)
     }
@@ -72,7 +73,7 @@ impl AccountService {
             if client.is_some_and(|client| client != grant.client) {
                 return Err(AccountError::InvalidToken);
             }
-            self.exchange(&token, Terms::of_sign_in(&token, rotates)).await
+            self.exchange(&token, Terms::of_sign_in(&token, rotates, self.latest_time())).await
         };
         self.counted(refreshed.await, address)
     }
@@ -82,13 +83,13 @@ impl AccountService {
     async fn grant_of(&self, token: &Token) -> Result<GrantRecord> {
         let (grant, account) = futures::try_join!(self.grant(token.user, token.grant), self.account(token.user))?;
         let (grant, account) = grant.zip(account).ok_or(AccountError::InvalidToken)?;
-        if account.admits(&grant, fresh::unix_ms()) { Ok(grant) } else { Err(AccountError::InvalidToken) }
+        if account.admits(&grant, self.latest_time()) { Ok(grant) } else { Err(AccountError::InvalidToken) }
     }
 
     async fn exchange(&self, presented: &Token, terms: Terms) -> Result<Tokens> {
         let user = presented.user;
         let access = Token::generate(TokenKind::Access, user, presented.grant);
-        let expires_ms = fresh::unix_ms() + ms(ACCESS_TOKEN_LIFE);
+        let expires_ms = self.latest_time().after(ACCESS_TOKEN_LIFE);
         let change = RenewGrant {
             grant: presented.grant,
             presented: presented.hash(),
@@ -127,16 +128,16 @@ impl AccountService {
 }
 
 impl Terms {
-    fn of_sign_in(token: &Token, rotates: bool) -> Self {
+    fn of_sign_in(token: &Token, rotates: bool, now: LatestTime) -> Self {
         let refresh = rotates.then(|| token.successor());
-        Self { refresh, expires_ms: fresh::unix_ms() + ms(REFRESH_TOKEN_LIFE), shows_refresh: true }
+        Self { refresh, expires_ms: now.after(REFRESH_TOKEN_LIFE), shows_refresh: true }
     }
 
     /// Without a refresh token the sign-in ends with its access token.
-    fn of_code(code: &Token, offline: bool) -> Self {
+    fn of_code(code: &Token, offline: bool, now: LatestTime) -> Self {
         let refresh = Some(code.successor());
         let life = if offline { REFRESH_TOKEN_LIFE } else { ACCESS_TOKEN_LIFE };
-        Self { refresh, expires_ms: fresh::unix_ms() + ms(life), shows_refresh: offline }
+        Self { refresh, expires_ms: now.after(life), shows_refresh: offline }
     }
 }
 

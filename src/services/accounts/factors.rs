@@ -199,7 +199,7 @@ impl AccountService {
         let Some(app) = &record.authenticator else { return Ok(None) };
         let now_ms = fresh::unix_ms();
         // `apply` decides this. Asking here keeps a flood of guesses out of the log.
-        let retry_after = Duration::from_millis(app.wait_ms(self.metadata.now_ms()));
+        let retry_after = Duration::from_millis(app.wait_ms(self.metadata.earliest_ms()));
         if !retry_after.is_zero() {
             return Err(AccountError::TooManyAttempts { retry_after });
         }
@@ -210,7 +210,7 @@ impl AccountService {
         })?;
         let step = totp::step_of(&secret, &code, now_ms);
         // The latest time does not follow a clock that jumps back, so such a jump lets no code work twice.
-        let step_max = (self.metadata.latest_ms().max(now_ms) + CLOCKS_DIFFER_MS) / totp::STEP_MS;
+        let step_max = (self.latest_time().unix_ms.max(now_ms) + CLOCKS_DIFFER_MS) / totp::STEP_MS;
         Ok(Some(FactorChange::UseCode { user, revision: record.revision, step, step_max }))
     }
 

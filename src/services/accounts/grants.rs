@@ -153,8 +153,8 @@ impl AccountService {
             async { Ok(self.metadata.read_owner(owner, move |view| account::query::grants(view, owner)).await?) };
         let (grants, account) = futures::try_join!(grants, self.account(user))?;
         let account = account.ok_or(AccountError::InvalidToken)?;
-        let now_ms = fresh::unix_ms();
-        Ok(grants.into_iter().filter(|grant| account.admits(grant, now_ms)).collect())
+        let now = self.latest_time();
+        Ok(grants.into_iter().filter(|grant| account.admits(grant, now)).collect())
     }
 }
 

@@ -3,7 +3,9 @@
 //! a user (`apply`).
 //! Invariant: a person is known by the id of their entry, never by name. A question that fails locks nobody out.
 
+mod absence;
 mod checks;
+mod link;
 mod sign_in;
 
 use std::sync::Arc;
@@ -12,15 +14,13 @@ use futures::future::join_all;
 use onggi_base::config::ldap::LdapConfig;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::UserRecord;
-use onggi_cluster::metadata::account::iam::GROUP;
 use onggi_cluster::metadata::account::person::{self, DIRECTORY, PersonRecord};
 use onggi_ldap::{Connection, Directory, Person};
-use onggi_mail::MailAddress;
 use tokio::sync::Semaphore;
 
 use crate::accounts::teams::TeamService;
 use crate::metadata_access::MetadataAccess;
-use crate::{Result, fresh, mail};
+use crate::{Result, mail};
 
 pub(super) use sign_in::Compared;
 pub use sign_in::LdapIdentity;
@@ -57,6 +57,8 @@ pub struct Profile {
     /// Those of the groups that become teams.
     pub teams: Vec<String>,
     pub verdict: Verdict,
+    /// The directory shows no group at all, so the person's lack of groups takes nothing away.
+    are_groups_hidden: bool,
     /// When the directory said so.
     said_ms: u64,
 }
@@ -114,8 +116,12 @@ impl LdapService {
     }
 
     async fn record_of(&self, profile: &Profile) -> Result<Option<PersonRecord>> {
-        let subject = profile.subject();
-        self.metadata.read_system(move |view| person::person_of(view, &subject)).await
+        let others = profile.person.ids.iter().map(|id| format!("{DIRECTORY}{id}"));
+        let subjects: Vec<String> = [profile.subject()].into_iter().chain(others).collect();
+        let read = self.metadata.read_system(move |view| {
+            subjects.iter().find_map(|subject| person::person_of(view, subject).transpose()).transpose()
+        });
+        read.await
     }
 
     /// Also returns the record of a person of single sign-on.
@@ -125,27 +131,40 @@ impl LdapService {
     }
 
     async fn profile(&self, connection: &mut Connection, person: Person) -> onggi_ldap::Result<Profile> {
-        let said_ms = fresh::unix_ms();
-        // The earliest time lags for a day after downtime, and follows a clock that was reset.
-        if person.is_locked(self.metadata.latest_ms()) {
-            return Ok(Profile { person, groups: Vec::new(), teams: Vec::new(), verdict: Verdict::Locked, said_ms });
+        let said_ms = self.metadata.latest_time().unix_ms;
+        let mut profile = Profile {
+            person,
+            groups: Vec::new(),
+            teams: Vec::new(),
+            verdict: Verdict::Locked,
+            are_groups_hidden: false,
+            said_ms,
+        };
+        if profile.person.is_locked(said_ms) {
+            return Ok(profile);
         }
-        let groups = connection.groups(&person).await?;
-        let teams = groups.iter().filter(|group| is_named(group, &self.config().team_groups)).cloned().collect();
-        Ok(Profile { person, verdict: verdict_of(&groups, self.config()), groups, teams, said_ms })
+        let config = self.config();
+        profile.groups = connection.groups(&profile.person).await?;
+        if profile.groups.is_empty() && admits_everybody(config) && groups_give_rights(config) {
+            let shows_groups = connection.shows_groups().await?;
+            // They may have been hidden until a moment ago.
+            profile.groups = connection.groups(&profile.person).await?;
+            profile.are_groups_hidden = !shows_groups && profile.groups.is_empty();
+        }
+        profile.teams = profile.groups.iter().filter(|group| is_named(group, &config.team_groups)).cloned().collect();
+        profile.verdict = verdict_of(&profile.groups, config);
+        Ok(profile)
     }
 
     /// Takes over what the directory says about a person who is in, at each sign-in and each check. The next one
     /// repeats what fails.
     async fn follow(&self, user: UserId, profile: &Profile) {
-        if let Err(error) = self.teams.follow_groups(user, profile.teams.clone()).await {
+        if !profile.are_groups_hidden
+            && let Err(error) = self.teams.follow_directory_groups(user, profile.teams.clone()).await
+        {
             tracing::warn!(user = user.0, %error, "cannot make a person's teams follow the directory");
         }
-        let followed = match profile.person.mail.as_deref().filter(|address| MailAddress::parse(address).is_ok()) {
-            Some(address) => mail::follow_address(&self.metadata, user, address).await,
-            None => mail::forget_followed_address(&self.metadata, user).await,
-        };
-        if let Err(error) = followed {
+        if let Err(error) = mail::follow_addresses(&self.metadata, user, &profile.person.mail_addresses).await {
             tracing::warn!(user = user.0, %error, "cannot store the mail address of a person");
         }
     }
@@ -156,9 +175,12 @@ impl Profile {
         format!("{DIRECTORY}{}", self.person.id)
     }
 
-    /// Returns the stored names that IAM groups have if they are named like the person's groups.
-    fn iam_groups(&self) -> Vec<String> {
-        self.groups.iter().map(|group| format!("{GROUP}{group}")).collect()
+    /// Returns whether the person is an admin, or `None` if the directory does not decide or show that.
+    fn admin(&self) -> Option<bool> {
+        match self.verdict {
+            Verdict::In { admin } if !self.are_groups_hidden => admin,
+            Verdict::In { .. } | Verdict::Locked | Verdict::NotAllowed => None,
+        }
     }
 }
 
@@ -169,10 +191,18 @@ fn is_current(record: &PersonRecord, user: &UserRecord, admin: Option<bool>) -> 
 
 fn verdict_of(groups: &[String], config: &LdapConfig) -> Verdict {
     let is_in = |names: &[String]| groups.iter().any(|group| is_named(group, names));
-    match is_in(&config.allowed_groups) || config.allowed_groups.iter().any(|name| name == "*") {
-        true => Verdict::In { admin: (!config.admin_groups.is_empty()).then(|| is_in(&config.admin_groups)) },
-        false => Verdict::NotAllowed,
+    if !admits_everybody(config) && !is_in(&config.allowed_groups) {
+        return Verdict::NotAllowed;
     }
+    Verdict::In { admin: (!config.admin_groups.is_empty()).then(|| is_in(&config.admin_groups)) }
+}
+
+fn admits_everybody(config: &LdapConfig) -> bool {
+    config.allowed_groups.iter().any(|name| name == "*")
+}
+
+fn groups_give_rights(config: &LdapConfig) -> bool {
+    !config.admin_groups.is_empty() || !config.team_groups.is_empty() || !config.account.is_empty()
 }
 
 /// Case does not count, as in the directory. A `*` at the end of a name stands for any ending.

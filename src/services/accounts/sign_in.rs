@@ -12,7 +12,7 @@ use onggi_cluster::metadata::owner_change::OwnerChange;
 use super::exchange::Tokens;
 use super::factors::{Purpose, SecondStep};
 use super::token::{Token, TokenKind};
-use super::{ACCESS_TOKEN_LIFE, AccountService, CODE_LIFE, CONSOLE_LIFE, REFRESH_TOKEN_LIFE, SHOWN_CODE_LIFE, ms};
+use super::{ACCESS_TOKEN_LIFE, AccountService, CODE_LIFE, CONSOLE_LIFE, REFRESH_TOKEN_LIFE, SHOWN_CODE_LIFE};
 use crate::accounts::exchange::Challenge;
 use crate::accounts::ldap::Compared;
 use crate::accounts::{AccountError, Result};
@@ -61,11 +61,11 @@ impl AccountService {
         let grant = GrantId(fresh::random());
         let refresh = Token::generate(TokenKind::Refresh, user, grant);
         let access = Token::generate(TokenKind::Access, user, grant);
-        let now_ms = fresh::unix_ms();
+        let now = self.latest_time();
         let record = GrantRecord {
-            expires_ms: Some(now_ms + ms(REFRESH_TOKEN_LIFE)),
-            access: vec![AccessToken { token: access.hash(), expires_ms: now_ms + ms(ACCESS_TOKEN_LIFE) }],
-            ..proven.grant(&refresh, GrantKind::SignIn { rotates: true }, &sign_in, now_ms)
+            expires_ms: Some(now.after(REFRESH_TOKEN_LIFE)),
+            access: vec![AccessToken { token: access.hash(), expires_ms: now.after(ACCESS_TOKEN_LIFE) }],
+            ..proven.grant(&refresh, GrantKind::SignIn { rotates: true }, &sign_in, now.unix_ms)
         };
         self.commit(user, OwnerChange::CreateGrant { grant: record }).await?;
         self.audit_sign_in(&proven, &sign_in, "password");
@@ -109,10 +109,10 @@ impl AccountService {
 
     async fn open_console_of(&self, proven: VerifiedUser, sign_in: &SignIn) -> Result<ConsoleSession> {
         let cookie = Token::generate(TokenKind::Console, proven.user.id, GrantId(fresh::random()));
-        let now_ms = fresh::unix_ms();
+        let now = self.latest_time();
         let record = GrantRecord {
-            expires_ms: Some(now_ms + ms(CONSOLE_LIFE)),
-            ..proven.grant(&cookie, GrantKind::Console, sign_in, now_ms)
+            expires_ms: Some(now.after(CONSOLE_LIFE)),
+            ..proven.grant(&cookie, GrantKind::Console, sign_in, now.unix_ms)
         };
         self.commit(proven.user.id, OwnerChange::CreateGrant { grant: record }).await?;
         self.audit_sign_in(&proven, sign_in, "console");
@@ -129,10 +129,10 @@ impl AccountService {
         let life = if redirect_uri.is_some() { CODE_LIFE } else { SHOWN_CODE_LIFE };
         let code = Token::generate(TokenKind::Code, proven.user.id, GrantId(fresh::random()));
         let terms = CodeTerms { challenge: challenge.0, redirect_uri, offline, rotates };
-        let now_ms = fresh::unix_ms();
+        let now = self.latest_time();
         let record = GrantRecord {
-            expires_ms: Some(now_ms + ms(life)),
-            ..proven.grant(&code, GrantKind::Code(terms), sign_in, now_ms)
+            expires_ms: Some(now.after(life)),
+            ..proven.grant(&code, GrantKind::Code(terms), sign_in, now.unix_ms)
         };
         self.commit(proven.user.id, OwnerChange::CreateGrant { grant: record }).await?;
         self.audit_sign_in(&proven, sign_in, "authorize client");

@@ -32,6 +32,7 @@ use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 use tokio_util::sync::CancellationToken;
 
+use crate::accounts::group_links::{DENIALS_OF, groups_named};
 use crate::accounts::identity::IdentityService;
 use crate::accounts::single_sign_on::provider::{Client, Issued, Provider};
 use crate::accounts::single_sign_on::token::Token;
@@ -166,7 +167,7 @@ impl SingleSignOn {
             nonce: random(),
             verifier: random() + &random(),
             redirect_uri: origin + path,
-            expires_ms: fresh::unix_ms() + SIGN_IN_TIME_MAX.as_millis() as u64,
+            expires_ms: self.metadata.latest_time().after(SIGN_IN_TIME_MAX),
             next,
         };
         let is_offered = |scope: &&String| description.scopes_supported.as_ref().is_none_or(|all| all.contains(scope));
@@ -191,7 +192,8 @@ impl SingleSignOn {
     pub async fn finish(&self, cookie: &str, state: &str, code: &str) -> Result<(UserRecord, String), Refused> {
         let opened = URL_SAFE_NO_PAD.decode(cookie).ok().and_then(|sealed| self.secrets.open(SIGN_IN, &sealed).ok());
         let is_its = |pending: &Pending| {
-            bool::from(pending.state.as_bytes().ct_eq(state.as_bytes())) && fresh::unix_ms() < pending.expires_ms
+            bool::from(pending.state.as_bytes().ct_eq(state.as_bytes()))
+                && self.metadata.latest_time().is_within(pending.expires_ms, SIGN_IN_TIME_MAX)
         };
         let pending =
             opened.and_then(|text| serde_json::from_slice(&text).ok()).filter(is_its).ok_or(Refused::Ended)?;
@@ -210,7 +212,8 @@ impl SingleSignOn {
         if self.wants_groups(&claims) || claims.get(&config.user_claim).is_null() {
             claims = self.with_user_info(claims, &issued).await?;
         }
-        let user = self.vouch(&claims, self.admit(&claims)?, issued.refresh.clone(), fresh::unix_ms()).await?;
+        let said_ms = self.metadata.latest_time().unix_ms;
+        let user = self.vouch(&claims, self.admit(&claims)?, issued.refresh.clone(), said_ms).await?;
         self.follow_groups(user.id, &claims).await?;
         self.follow_address(user.id, claims, &issued).await;
         Ok((user, pending.next))
@@ -218,7 +221,8 @@ impl SingleSignOn {
 
     async fn id_claims(&self, issued: &Issued) -> Result<Option<Claims>, Refused> {
         let Some(token) = &issued.id_token else { return Ok(None) };
-        let (claims, _) = self.main()?.verify(Token::parse(token)?, &[self.client().id]).await?;
+        // It was issued just now. By the latest time, nobody could sign in for a day after a clock is corrected.
+        let (claims, _) = self.main()?.verify(Token::parse(token)?, &[self.client().id], fresh::unix_ms()).await?;
         // The provider has sent it to this client itself, so more audiences do no harm.
         match claims.text("azp").is_none_or(|client| client == self.client().id) {
             true => Ok(Some(claims)),
@@ -367,7 +371,7 @@ impl SingleSignOn {
         let is_person = self.main().is_ok_and(|main| main.issuer == provider.issuer);
         let audiences = config.audiences.iter().chain(is_person.then_some(&config.client_id));
         let audiences: Vec<&str> = audiences.map(String::as_str).collect();
-        let (claims, audience) = provider.verify(token, &audiences).await?;
+        let (claims, audience) = provider.verify(token, &audiences, self.metadata.latest_time().unix_ms).await?;
         if is_person {
             if !claims.is_issued_to(&audiences) {
                 return Err(Refused::Invalid(OF_OTHER_CLIENT));
@@ -422,18 +426,25 @@ impl SingleSignOn {
             account => account?.id,
         };
         // Keycloak writes the path of a group.
-        let groups = claims.texts(&config.groups_claim).into_iter();
-        let groups = groups.map(|group| format!("{GROUP}{}", group.trim_start_matches('/')));
+        let names: Vec<String> =
+            claims.texts(&config.groups_claim).iter().map(|group| group.trim_start_matches('/').to_owned()).collect();
+        let mut links: Vec<String> = names.iter().map(|name| format!("{GROUP}{name}")).collect();
+        // To a provider, another spelling may be another group, so it gets the Deny statements but no rights.
+        let mut respelled = self.metadata.read_system(move |view| groups_named(view, account, &names)).await?;
+        respelled.retain(|group| !links.contains(group));
+        links.extend(respelled.iter().map(|group| format!("{DENIALS_OF}{group}")));
         let policies = [claims.texts(&config.policy_claim).join(","), config.policies.join(",")].join(",");
         // With a slash, it would name a built-in policy.
         let policies = policies
             .split(',')
             .filter(|policy| !policy.is_empty() && !policy.contains('/'))
             .map(|policy| format!("{MANAGED_POLICY}{}", policy.trim()));
-        match self.identity.links_with_policies(account, groups.chain(policies).collect()).await? {
-            links if links.is_empty() => Err(Refused::NotAdmitted("the claims name no IAM group or policy".into())),
-            links => Ok((account, links)),
+        links.extend(policies);
+        let links = self.identity.links_with_policies(account, links).await?;
+        if links.iter().all(|link| link.starts_with(DENIALS_OF)) {
+            return Err(Refused::NotAdmitted("the claims name no IAM group or policy".into()));
         }
+        Ok((account, links))
     }
 }
 
@@ -454,7 +465,7 @@ impl SingleSignOn {
             if stop.run_until_cancelled(tokio::time::sleep(LOOK_INTERVAL.min(interval))).await.is_none() {
                 return;
             }
-            let since_ms = self.metadata.now_ms().saturating_sub(interval.as_millis() as u64);
+            let since_ms = self.metadata.earliest_ms().saturating_sub(interval.as_millis() as u64);
             let due = self.metadata.read_system(move |view| person::unchecked(view, since_ms, CHECKS_MAX));
             let due = stop.run_until_cancelled(due).await.and_then(Result::ok).unwrap_or_default();
             let check = |person: PersonRecord| async {
@@ -516,7 +527,8 @@ impl SingleSignOn {
     }
 
     fn is_overdue(&self, person: &PersonRecord) -> bool {
-        self.metadata.now_ms() >= person.heard_ms.saturating_add(self.options.config.unchecked_max.as_millis() as u64)
+        let life = self.options.config.unchecked_max;
+        !self.metadata.latest_time().is_within(person.heard_ms.saturating_add(life.as_millis() as u64), life)
     }
 
     async fn word_in(&self, issued: &Issued, subject: &str, user: UserId) -> Result<Word, Refused> {

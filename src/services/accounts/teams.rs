@@ -1,7 +1,7 @@
 //! Team service: teams, their members, and which groups of a directory become teams (docs/files/teams.md).
 //! Owns: names as people type them, and how old the knowledge of a user's teams may be.
 //! Does not own: the limits (cluster's `apply`), what a team may access (`drive::shares`, `access`).
-//! Invariant: who leaves a team is out on every node within a second.
+//! Invariant: who leaves a team is out on every node within a second. Every way out of a team is a `Departure`.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -17,6 +17,7 @@ use onggi_cluster::metadata::view::MetadataView;
 use onggi_storage_engine::format::Level;
 
 use crate::accounts::user_name;
+use crate::drive::departure::Departure;
 use crate::error::{Error, Result};
 use crate::metadata_access::MetadataAccess;
 
@@ -45,7 +46,8 @@ impl TeamService {
     }
 
     pub async fn delete(&self, team: UserId) -> Result<()> {
-        self.commit(TeamChange::DeleteTeam { team }).await
+        let members = self.metadata.read_system(move |view| team::members(view, team, usize::MAX)).await?;
+        self.commit_departure(team, members, TeamChange::DeleteTeam { team }).await
     }
 
     pub async fn add(&self, team: UserId, user: UserId) -> Result<()> {
@@ -53,7 +55,9 @@ impl TeamService {
     }
 
     pub async fn remove(&self, team: UserId, user: UserId) -> Result<()> {
-        self.commit(TeamChange::RemoveFromTeam { team, user }).await
+        let membership = self.metadata.read_system(move |view| team::membership(view, team, user)).await?;
+        let leaving = if membership.is_some() { vec![user] } else { Vec::new() };
+        self.commit_departure(team, leaving, TeamChange::RemoveFromTeam { team, user }).await
     }
 
     /// Returns all teams, in the order of their names.
@@ -92,10 +96,24 @@ impl TeamService {
         if plan == Plan::default() || (plan.leave.is_empty() && self.metadata.require_level(Level(3)).await.is_err()) {
             return Ok(());
         }
-        self.commit(TeamChange::FollowGroups { user, groups }).await?;
+        let departure = Departure::from_teams(&self.metadata, plan.leave.clone(), vec![user]).await?;
+        departure.joining(plan.join.clone()).around(self.commit(TeamChange::FollowGroups { user, groups })).await?;
         let (joined, left) = (plan.join.len() + plan.create.len(), plan.leave.len());
         tracing::info!(target: "onggi::audit", user = user.0, joined, left, "the user's teams follow their groups");
         Ok(())
+    }
+
+    /// Like `follow_groups`, for a directory, in which a name has no case: a group keeps its team under any spelling.
+    pub(crate) async fn follow_directory_groups(&self, user: UserId, groups: Vec<String>) -> Result<()> {
+        let read = self.metadata.read_system(move |view| {
+            let mut names = Vec::new();
+            for group in &groups {
+                let team = find(view, group)?.filter(|team| team.name.to_lowercase() == group.to_lowercase());
+                names.push(team.map_or_else(|| group.clone(), |team| team.name));
+            }
+            Ok(names)
+        });
+        self.follow_groups(user, read.await?).await
     }
 
     /// Creates the teams that `follow_groups` would, without members. Writes nothing if none is missing.
@@ -137,6 +155,11 @@ impl TeamService {
     pub(crate) async fn has_member(&self, team: UserId, user: UserId) -> Result<bool> {
         let is_known = self.metadata.teams.get(&user, Instant::now()).is_some_and(|teams| teams.contains(&team));
         Ok(is_known || self.of_user(user).await?.contains(&team))
+    }
+
+    async fn commit_departure(&self, team: UserId, users: Vec<UserId>, change: TeamChange) -> Result<()> {
+        let departure = Departure::from_teams(&self.metadata, vec![team], users).await?;
+        departure.around(self.commit(change)).await
     }
 
     /// Clears the cache, so that a change takes effect on this node at once.

@@ -143,7 +143,8 @@ impl DriveService {
         let part = NewPart { number: 0, content: writer.finish().await?, md5: name.0, checksum: None };
         let mut state = if follows { hash.to_bytes() } else { record.state.clone() };
         for _ in 0..ATTEMPTS_MAX {
-            match self.append_part(actor, append_of(&record, record.received, part.clone(), state)).await {
+            let append = append_of(&record, record.received, part.clone(), state, self.metadata.latest_time());
+            match self.append_part(actor, append).await {
                 Err(Error::Refused(Refusal::IncorrectOffset { .. })) => {}
                 appended => return appended.map(drop),
             }

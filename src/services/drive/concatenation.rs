@@ -25,7 +25,6 @@ use crate::drive::new_file::FileTarget;
 use crate::drive::session::{NewSession, Piece, Pieces, Session};
 use crate::drive::session_details::SessionDetails;
 use crate::error::{BoxError, Error, Result};
-use crate::fresh;
 use crate::objects::body::RunningHash;
 use crate::objects::found::StoredContent;
 
@@ -121,7 +120,7 @@ impl DriveService {
             offset: partial.record.received,
             part: NewPart { number: 0, content: NewContent::empty(), md5: [0; 16], checksum: None },
             state: Bytes::new(),
-            expires_ms: fresh::unix_ms() + KEPT_AFTERWARDS.as_millis() as u64,
+            expires_ms: self.metadata.latest_time().after(KEPT_AFTERWARDS),
             close: true,
         };
         match self.change(actor, TreeChange::AppendSession(append)).await {

@@ -229,7 +229,7 @@ impl DriveService {
     /// Returns the copies of large folders that any node is making.
     pub async fn copies_under_way(&self, actor: &Actor) -> Result<Vec<CopyRecord>> {
         let mut copies = self.read(actor, |view, tree| tree::query::copies(view, tree, None, COPIES_MAX)).await?;
-        let since_ms = self.metadata.now_ms().saturating_sub(STEP_MS_MAX);
+        let since_ms = self.metadata.earliest_ms().saturating_sub(STEP_MS_MAX);
         copies.retain(|copy| copy.arrival.is_none() && !copy.purging && copy.changed_ms >= since_ms);
         Ok(copies)
     }

@@ -15,7 +15,6 @@ use tokio::time::Instant;
 use crate::drive::DriveService;
 use crate::drive::actor::Actor;
 use crate::error::{Error, Result};
-use crate::fresh;
 
 /// Entries that one step examines, which takes some tens of milliseconds.
 const STEP_ENTRIES: u32 = 200;
@@ -151,7 +150,7 @@ impl DriveService {
     /// Releases the device. Its deletions are not counted for an hour.
     pub async fn allow_deletes(&self, actor: &Actor, device: String) -> Result<()> {
         self.held_device(actor, &device).await?;
-        self.release(actor, device, fresh::unix_ms() + ALLOWED_MS).await
+        self.release(actor, device, self.metadata.latest_time().unix_ms + ALLOWED_MS).await
     }
 
     /// Restores what the device deleted since its minute began, and then releases the device.

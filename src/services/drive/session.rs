@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use onggi_cluster::id::UploadId;
+use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_cluster::metadata::object::ETag;
 use onggi_cluster::metadata::object::command::NewContent;
 use onggi_cluster::metadata::outcome::{EntryChanged, Outcome, Refusal};
@@ -104,7 +105,7 @@ impl DriveService {
             kind: new.kind,
             bytes: new.bytes,
             details: details.to_bytes_at(self.metadata.level()),
-            expires_ms: expires_ms(),
+            expires_ms: self.metadata.latest_time().after(SESSION_AGE_MAX),
         };
         match self.change(actor, TreeChange::CreateSession(create)).await? {
             Outcome::UploadCreated { upload } => Ok(upload),
@@ -120,7 +121,7 @@ impl DriveService {
             })
             .await?
             .map_err(Error::Refused)?
-            .filter(|record| record.expires_ms > fresh::unix_ms())
+            .filter(|record| !self.metadata.latest_time().has_reached(record.expires_ms))
             .ok_or(Error::Refused(Refusal::NoSuchSession))?;
         let details = SessionDetails::from_bytes(&record.details).map_err(onggi_cluster::Error::from)?;
         // A session of another user or another folder is treated as missing.
@@ -153,7 +154,8 @@ impl DriveService {
 
     /// Closes a session, so that it accepts no more data.
     pub async fn close_session(&self, actor: &Actor, session: &Session) -> Result<()> {
-        let append = append_of(&session.record, session.record.received, nothing(), Bytes::new());
+        let append =
+            append_of(&session.record, session.record.received, nothing(), Bytes::new(), self.metadata.latest_time());
         self.change(actor, TreeChange::AppendSession(AppendSession { close: true, ..append })).await.map(drop)
     }
 
@@ -214,7 +216,7 @@ impl DriveService {
                 let (hashed, content) = futures::join!(running.finish(), writer.finish());
                 hash = hashed?;
                 let part = NewPart { content: content?, ..nothing() };
-                let append = append_of(&record, received, part, hash.to_bytes());
+                let append = append_of(&record, received, part, hash.to_bytes(), self.metadata.latest_time());
                 received = self.append_part(actor, append).await?;
             }
             if let Some(broke_off) = end {
@@ -254,7 +256,7 @@ impl DriveService {
         let (hashed, content) = futures::join!(running.finish(), writer.finish());
         let digests = hashed?.finish();
         let part = NewPart { content: content?, md5: digests.md5, ..nothing() };
-        let append = append_of(&record, offset, part, digests.to_bytes());
+        let append = append_of(&record, offset, part, digests.to_bytes(), self.metadata.latest_time());
         Ok(Appended { received: self.append_part(actor, append).await?, end, broke_off: None })
     }
 
@@ -342,12 +344,14 @@ impl DriveService {
 /// Unused, because the MD5 of the file is known.
 const NO_ETAG: ETag = ETag { md5: [0; 16], parts: None };
 
-fn expires_ms() -> u64 {
-    fresh::unix_ms() + SESSION_AGE_MAX.as_millis() as u64
-}
-
-pub(super) fn append_of(record: &SessionRecord, offset: u64, part: NewPart, state: Bytes) -> AppendSession {
-    AppendSession { session: record.session, offset, part, state, expires_ms: expires_ms(), close: false }
+pub(super) fn append_of(
+    record: &SessionRecord,
+    offset: u64,
+    part: NewPart,
+    state: Bytes,
+    now: LatestTime,
+) -> AppendSession {
+    AppendSession { session: record.session, offset, part, state, expires_ms: now.after(SESSION_AGE_MAX), close: false }
 }
 
 /// Returns an empty part. Its number is assigned when it is stored. Its MD5 is not computed, because nobody uses it.

@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use onggi_cluster::metadata::account::PasswordHash;
 
+use crate::Secret;
 use crate::accounts::{AccountError, AccountService};
 use crate::drive::DriveService;
 use crate::drive::shares::link_access::OpenedLink;
@@ -27,7 +28,6 @@ use crate::drive::shares::team_mail::MailTasks;
 use crate::mail::MailService;
 use crate::metadata_access::MetadataAccess;
 use crate::short_cache::ShortCache;
-use crate::{Secret, fresh};
 
 pub use link_access::LinkAccess;
 pub use link_access::LinkUpload;
@@ -97,7 +97,7 @@ impl ShareService {
         if !self.accounts.check_guess(&guess, address, password, hash).await? {
             return Err(ShareError::WrongPassword);
         }
-        let expires_ms = fresh::unix_ms() + UNLOCKED_FOR.as_millis() as u64;
+        let expires_ms = self.metadata.latest_time().after(UNLOCKED_FOR);
         Ok(Some(self.key.unlock_proof(stored.link.link, &phc, expires_ms)))
     }
 }

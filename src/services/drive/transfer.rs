@@ -105,7 +105,7 @@ impl TransferService {
         if !is_offer {
             self.drive.check_space(&actor_of(to.clone()), Some(bytes)).await?;
         }
-        let now_ms = self.drive.metadata.now_ms();
+        let now_ms = self.drive.metadata.earliest_ms();
         let drive = self.drive.read_existing(source, |view, tree| tree::query::tree(view, tree.0.owner, tree.0.bucket));
         let drive = drive.await?.flatten().ok_or(Error::Refused(Refusal::NoSuchEntry))?;
         let job = TransferRecord {

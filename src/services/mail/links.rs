@@ -163,11 +163,11 @@ impl MailService {
     /// Does not use the link up, because mail scanners open links, too.
     pub async fn open_link(&self, token: &Secret, from: IpAddr) -> Result<OpenedMailLink> {
         let (name, token) = (name_in(token.expose()).unwrap_or_default(), hash(token.expose()));
-        let now_ms = self.metadata.now_ms();
+        let now = self.metadata.latest_time();
         let opened = self.metadata.read_system(move |view| {
             let Some(user) = account::query::user_by_name(view, &name)? else { return Ok(None) };
             let Some(of) = query::recipient(view, user.id)? else { return Ok(None) };
-            let Some((kind, link)) = query::usable_link(view, &of, &token, now_ms)? else { return Ok(None) };
+            let Some((kind, link)) = query::usable_link(view, &of, &token, now)? else { return Ok(None) };
             Ok(Some(OpenedMailLink { kind, name: user.name, address: link.address, user: user.id }))
         });
         match opened.await? {

@@ -53,7 +53,7 @@ impl MailService {
     }
 
     pub async fn status(&self) -> Result<MailStatus> {
-        let now_ms = self.metadata.now_ms();
+        let now_ms = self.metadata.earliest_ms();
         let read =
             self.metadata.read_system(move |view| Ok((query::backlog(view, now_ms, 0)?, query::mail_state(view)?)));
         let (backlog, state) = read.await?;
@@ -103,7 +103,7 @@ impl MailService {
             *self.gauges.lock() = MailGauges::default();
             return Ok(true);
         }
-        let now_ms = self.metadata.now_ms();
+        let now_ms = self.metadata.earliest_ms();
         let read = self.metadata.read_system_as_known_here(move |view| {
             Ok((query::backlog(view, now_ms, MAILS_PER_LOOK)?, query::mail_state(view)?))
         });

@@ -79,6 +79,10 @@ pub enum PersonChange {
     /// Names only what ends, so that a slow check cannot undo a later `SetIamGroups` of other groups.
     #[tag(4)]
     LeaveIamGroups { user: UserId, groups: Vec<String> },
+    /// From level 4 on: an operator gives a user to this subject, in place of any other. Refused for root, and if the
+    /// subject has another user.
+    #[tag(5)]
+    LinkSubject { user: UserId, subject: String },
 }
 
 /// What a check found out.
@@ -119,7 +123,8 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &PersonChange) -> Decision<O
         PersonChange::EndCheck { user, step, sealed_token, word } => {
             let mut person = at_step(draft, *user, *step)?;
             person.sealed_token = sealed_token.clone().or(person.sealed_token);
-            follow(draft, &mut person, *word, now_ms)?;
+            let said_ms = draft.latest.unix_ms;
+            follow(draft, &mut person, *word, said_ms)?;
             draft.put(SystemSpace.person(*user), &person);
             Ok(Outcome::Done)
         }
@@ -134,7 +139,28 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &PersonChange) -> Decision<O
             draft.put(SystemSpace.person(*user), &person);
             Ok(Outcome::Done)
         }
+        PersonChange::LinkSubject { user, subject } => link(draft, *user, subject),
     }
+}
+
+fn link(draft: &mut Draft<'_>, user: UserId, subject: &str) -> Decision<Outcome> {
+    if user == UserId::ROOT || !super::space::is_person(draft.view(), user)? {
+        return Err(Refusal::NoSuchUser.into());
+    }
+    if draft.get::<UserId>(&SystemSpace.subject(subject))?.is_some_and(|holder| holder != user) {
+        return Err(Refusal::UserExists.into());
+    }
+    let before = of_user(draft.view(), user)?;
+    delete(draft, user)?;
+    let mut person = attach(draft, user, subject)?;
+    if let Some(before) = before {
+        person.is_out = before.is_out;
+        // The result of a check of the old subject must not be committed any more.
+        person.step = before.step + 1;
+    }
+    draft.put(SystemSpace.person(user), &person);
+    end_sign_ins(draft, user)?;
+    Ok(Outcome::Done)
 }
 
 fn add(draft: &mut Draft<'_>, subject: &str, name: &str, quota: Option<u64>, adopts: bool) -> Decision<PersonRecord> {
@@ -143,6 +169,11 @@ fn add(draft: &mut Draft<'_>, subject: &str, name: &str, quota: Option<u64>, ado
         Some(user) if adopts && user != UserId::ROOT && !draft.exists(&SystemSpace.person(user))? => user,
         _ => apply::add_user(draft, name, false, quota)?,
     };
+    attach(draft, user, subject)
+}
+
+/// Returns the new record of the person, which the caller stores.
+fn attach(draft: &mut Draft<'_>, user: UserId, subject: &str) -> Decision<PersonRecord> {
     draft.put(SystemSpace.subject(subject), &user);
     raise_revision(draft)?;
     let (subject, asked_ms, iam_groups) = (subject.to_owned(), draft.time_ms, Vec::new());
@@ -196,7 +227,7 @@ pub(super) fn end_sign_ins(draft: &mut Draft<'_>, user: UserId) -> Decision<()> 
 /// An operator has enabled or disabled the user, which no sign-in undoes.
 pub(super) fn overrule(draft: &mut Draft<'_>, user: UserId) -> Decision<()> {
     if let Some(person) = draft.get::<PersonRecord>(&SystemSpace.person(user))? {
-        draft.put(SystemSpace.person(user), &PersonRecord { is_out: false, heard_ms: draft.time_ms, ..person });
+        draft.put(SystemSpace.person(user), &PersonRecord { is_out: false, heard_ms: draft.latest.unix_ms, ..person });
     }
     Ok(())
 }
@@ -345,6 +376,26 @@ mod tests {
         let known = of_directory(&group.records).unwrap();
         let known: Vec<_> = known.iter().map(|(person, user)| (person.directory_id(), user.id)).collect();
         assert_eq!(known, [(Some("entryuuid:31"), ANN)]);
+    }
+
+    #[test]
+    fn a_linked_user_belongs_to_the_new_subject_alone() {
+        let mut group = group();
+        vouch(&mut group, "old", "ann", false, 1);
+        vouch(&mut group, "other", "ben", false, 1);
+        put_out(&mut group);
+        let mut link = |user: UserId, subject: &str| {
+            let change = PersonChange::LinkSubject { user, subject: subject.to_owned() };
+            group.commit_system(SystemChange::ChangePerson(change))
+        };
+        assert_eq!(link(ANN, "other"), Outcome::Refused(Refusal::UserExists));
+        assert_eq!(link(UserId::ROOT, "new"), Outcome::Refused(Refusal::NoSuchUser));
+        assert_eq!(link(ANN, "new"), Outcome::Done);
+        let stale = SystemChange::ChangePerson(PersonChange::BeginCheck { user: ANN, step: 0 });
+        assert_eq!(group.commit_system(stale), Outcome::Refused(Refusal::StalePerson));
+        assert_eq!(vouch(&mut group, "old", "ann", true, LATER_MS), Outcome::Refused(Refusal::UserExists));
+        assert_eq!(vouch(&mut group, "new", "ann", false, LATER_MS), Outcome::UserCreated { user: ANN });
+        assert!(is_enabled(&group));
     }
 
     #[test]

@@ -7,6 +7,7 @@ use super::Write;
 use crate::apply::request_ring::DecisionsRecord;
 use crate::command::Command;
 use crate::error::Result;
+use crate::expiry::LatestTime;
 use crate::id::{BlobId, RequestId, VersionId};
 use crate::membership::RangeRecord;
 use crate::membership::groups::VoterSets;
@@ -28,6 +29,8 @@ pub(crate) struct Draft<'a> {
     pub(crate) time_ms: u64,
     /// The time that has come for certain, which decides what is deleted or unlocked (docs/internals/time.md).
     pub(crate) earliest_ms: u64,
+    /// The time by which grants are dated and expire.
+    pub(crate) latest: LatestTime,
     pub(crate) request: RequestId,
     /// Voters of the group at the command's place in the log.
     pub(crate) voters: &'a VoterSets,
@@ -50,6 +53,7 @@ impl<'a> Draft<'a> {
             level: decisions.level,
             time_ms: command.date_ms(),
             earliest_ms: command.time_ms,
+            latest: command.latest(),
             request: command.request,
             voters,
             range,
@@ -75,6 +79,15 @@ impl<'a> Draft<'a> {
     /// How many records of a long list the command takes. The others are left to another command.
     pub(crate) fn step(&self) -> usize {
         if self.level >= Level(3) { STEP_RECORDS } else { usize::MAX }
+    }
+
+    /// Whether a token that was issued for this period is valid.
+    pub(crate) fn is_between(&self, issued_ms: u64, expires_ms: u64) -> bool {
+        if self.level >= Level(4) {
+            self.latest.is_between(issued_ms, expires_ms)
+        } else {
+            !self.latest.has_reached(expires_ms)
+        }
     }
 
     /// Deletes one step of the rows in a range. Returns true if none is left.

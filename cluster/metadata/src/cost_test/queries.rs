@@ -7,6 +7,7 @@ use super::trees::{SESSION, at, entry, path};
 use super::*;
 use crate::account::iam::{self, ListIdentities, Term};
 use crate::account::{self, UserRecord, person, team};
+use crate::expiry::LatestTime;
 use crate::id::{EntryId, GrantId, LinkId, NodeId, TokenId, VolumeId};
 use crate::key::{BucketSpace, SystemSpace};
 use crate::mail::{MailKind, query as mails};
@@ -168,7 +169,7 @@ fn of_mail(bed: &mut Bed) {
     measure! { bed, view, FLAT:
         mails::recipient(view, ANN);
         mails::mail_link(view, &ann, MailKind::Address);
-        mails::usable_link(view, &ann, &[0; 32], 0);
+        mails::usable_link(view, &ann, &[0; 32], LatestTime { unix_ms: 0 });
         mails::queued_mail(view, ANN, MailKind::Shares);
         mails::mail_state(view);
     }
@@ -309,6 +310,7 @@ fn of_trees(bed: &mut Bed) {
     measure! { bed, view, LINEAR:
         tree::session_parts(view, space, SESSION);
         tree::members(view, space, nested);
+        tree::all_members(view, space);
         crate::transfer::transfers(view);
         shared_folder::shared(view, owner());
     }

@@ -165,6 +165,7 @@ fn accounts(bed: &mut Bed) {
     bed.flat(vouch("ben"));
     bed.flat(SystemChange::ChangePerson(PersonChange::SetIamGroups { user: ANN, groups: any() }));
     bed.flat(SystemChange::ChangePerson(PersonChange::LeaveIamGroups { user: ANN, groups: any() }));
+    bed.flat(SystemChange::ChangePerson(PersonChange::LinkSubject { user: ANN, subject: any() }));
     bed.flat(SystemChange::SetMasterKeys(MasterKeysRecord { step: 1, ..any() }));
     bed.flat(SystemChange::ChangeNamedKey { name: any(), change: any() });
     bed.flat(SystemChange::DeleteUser { user });

@@ -129,7 +129,7 @@ fn end_link(draft: &mut Draft<'_>, user: UserId, kind: MailKind) -> Decision<()>
 
 fn use_link(draft: &mut Draft<'_>, user: UserId, token: &TokenHash, password: Option<PasswordHash>) -> Decision<()> {
     let of = query::recipient(draft.view(), user)?.ok_or(Refusal::NoSuchMailLink)?;
-    let (kind, link) = query::usable_link(draft.view(), &of, token, draft.time_ms)?.ok_or(Refusal::NoSuchMailLink)?;
+    let (kind, link) = query::usable_link(draft.view(), &of, token, draft.latest)?.ok_or(Refusal::NoSuchMailLink)?;
     end_link(draft, user, kind)?;
     if kind == MailKind::Address {
         return set_address(draft, user, of.contact, Some(link.address));

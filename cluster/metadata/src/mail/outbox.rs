@@ -53,7 +53,7 @@ pub(super) fn life_ms(kind: MailKind) -> u64 {
 
 /// Stores the link with its whole life before it.
 pub(super) fn start_life(draft: &mut Draft<'_>, user: UserId, kind: MailKind, link: MailLinkRecord) {
-    let expires_ms = draft.time_ms + life_ms(kind);
+    let expires_ms = draft.latest.unix_ms + life_ms(kind);
     draft.put(SystemSpace.mail_link(user, kind.number()), &MailLinkRecord { expires_ms, ..link });
 }
 

@@ -7,6 +7,7 @@ use onggi_storage_engine::format::Record;
 
 use crate::account::{self, TokenHash, UserRecord};
 use crate::error::Result;
+use crate::expiry::LatestTime;
 use crate::id::UserId;
 use crate::key::SystemSpace;
 use crate::mail::outbox::{AHEAD_MAX_MS, life_ms};
@@ -76,11 +77,12 @@ pub fn usable_link(
     view: &dyn MetadataView,
     of: &Recipient,
     token: &TokenHash,
-    now_ms: u64,
+    now: LatestTime,
 ) -> Result<Option<(MailKind, MailLinkRecord)>> {
     for kind in MailKind::LINKS {
         // With far more than its life left, this clock or the one that dated it is wrong, and its age is unknown.
-        let is_live = |link: &MailLinkRecord| (1..=2 * life_ms(kind)).contains(&link.expires_ms.saturating_sub(now_ms));
+        let is_live =
+            |link: &MailLinkRecord| (1..=2 * life_ms(kind)).contains(&link.expires_ms.saturating_sub(now.unix_ms));
         if let Some(link) = mail_link(view, of, kind)?.filter(|link| link.token == *token && is_live(link)) {
             return Ok(Some((kind, link)));
         }

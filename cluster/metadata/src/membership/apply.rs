@@ -219,7 +219,7 @@ pub(crate) fn create_token(
         return Err(Refusal::TokenExists.into());
     }
     forget_old(draft)?;
-    let created_ms = draft.time_ms;
+    let created_ms = draft.latest.unix_ms;
     let record = JoinTokenRecord { token, created_ms, expires_ms, zone: zone.cloned(), used_by: None };
     draft.put(SystemSpace.join_token(token), &record);
     Ok(Outcome::Done)
@@ -244,7 +244,7 @@ pub(crate) fn use_up(draft: &mut Draft<'_>, token: JoinTokenRecord, node: NodeId
     if let Some(by) = token.used_by {
         return Err(Refusal::TokenUsed { by }.into());
     }
-    if token.expires_ms <= draft.time_ms {
+    if !draft.is_between(token.created_ms, token.expires_ms) {
         return Err(Refusal::TokenExpired.into());
     }
     draft.put(SystemSpace.join_token(token.token), &JoinTokenRecord { used_by: Some(node), ..token });
@@ -252,7 +252,7 @@ pub(crate) fn use_up(draft: &mut Draft<'_>, token: JoinTokenRecord, node: NodeId
 }
 
 fn forget_old(draft: &mut Draft<'_>) -> Decision<()> {
-    let forgotten_before = draft.time_ms.saturating_sub(KEPT_MS);
+    let forgotten_before = draft.earliest_ms.saturating_sub(KEPT_MS);
     for token in query::join_tokens(draft.view())? {
         if token.expires_ms < forgotten_before {
             draft.delete(SystemSpace.join_token(token.token));

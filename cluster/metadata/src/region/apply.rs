@@ -14,13 +14,13 @@ pub(crate) fn create_token(draft: &mut Draft<'_>, token: TokenId, expires_ms: u6
     if draft.exists(&SystemSpace.region_token(token))? {
         return Err(Refusal::TokenExists.into());
     }
-    let forgotten_before = draft.time_ms.saturating_sub(KEPT_MS);
+    let forgotten_before = draft.earliest_ms.saturating_sub(KEPT_MS);
     for old in query::region_tokens(draft.view())? {
         if old.expires_ms < forgotten_before {
             draft.delete(SystemSpace.region_token(old.token));
         }
     }
-    let record = RegionTokenRecord { token, created_ms: draft.time_ms, expires_ms, used_by: None };
+    let record = RegionTokenRecord { token, created_ms: draft.latest.unix_ms, expires_ms, used_by: None };
     draft.put(SystemSpace.region_token(token), &record);
     Ok(Outcome::Done)
 }
@@ -35,7 +35,7 @@ pub(crate) fn admit(draft: &mut Draft<'_>, token: TokenId, region: &NewRegion) -
         let is_done = standing.is_some_and(|known| known.region.cluster == region.cluster);
         return if is_done { Ok(Outcome::Done) } else { Err(Refusal::RegionTokenUsed.into()) };
     }
-    if token.expires_ms <= draft.time_ms {
+    if !draft.is_between(token.created_ms, token.expires_ms) {
         return Err(Refusal::RegionTokenExpired.into());
     }
     draft.put(key, &RegionTokenRecord { used_by: Some(region.cluster), ..token });

@@ -20,8 +20,8 @@ pub use activity::{Action, Activity, Happening, activity};
 pub use changes::{ChangesAfter, ChangesPage, TreeEvent, changes};
 pub use find::{DEPTH_MAX, Found, Route, Spot, find, find_below, route_of, tree, wherever};
 pub use list::{
-    FolderPage, all_revisions, brake, link, links, list_folder, member, members, revision, revisions, session,
-    session_parts, sessions, trash, trash_item,
+    FolderPage, all_members, all_revisions, brake, link, links, list_folder, member, members, revision, revisions,
+    session, session_parts, sessions, trash, trash_item,
 };
 pub use rewind::{Preview, earliest, preview};
 pub use shared_folder::SharedFolder;

@@ -1,6 +1,6 @@
 //! `files/download`: the contents, with the metadata in a header.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{Path, State};
@@ -106,7 +106,8 @@ pub async fn get_temporary_link(
     let (at, rev) = sought(&asked.path).map_err(lookup("path"))?;
     let file = api.drive().file(&actor, at, rev).await.map_err(DriveError::from).map_err(lookup("path"))?;
     let (user, entry) = (actor.principal.user.0, file.entry.record.id.0);
-    let link = Link { user, entry, rev: file.revision.rev, expires: unix_seconds() + LIFE.as_secs() };
+    let expires = api.accounts().latest_time().after(LIFE) / 1000;
+    let link = Link { user, entry, rev: file.revision.rev, expires };
     let sealed = api.temporary_links().seal(&serde_json::to_vec(&link).unwrap_or_default());
     let mut shown = route_error::of_revision(&file.entry, &file.revision);
     if let Some(fields) = shown.as_object_mut() {
@@ -123,14 +124,11 @@ pub async fn send(
 ) -> error::Result<Response> {
     let gone = || DriveError::not_found("the link does not exist or has expired");
     let opened = api.temporary_links().open(&sealed).and_then(|bytes| serde_json::from_slice::<Link>(&bytes).ok());
-    let link = opened.filter(|link| unix_seconds() < link.expires).ok_or_else(gone)?;
+    let now = api.accounts().latest_time();
+    let link = opened.filter(|link| now.is_within(link.expires * 1000, LIFE)).ok_or_else(gone)?;
     let principal = api.accounts().principal(UserId(link.user)).await.map_err(AuthError)?.ok_or_else(gone)?;
     ticket::admit(Sender::VisitorOf(principal.user)).await?;
     let actor = Actor::new(principal, String::new());
     let file = api.drive().file(&actor, At::Entry(EntryId(link.entry)), Some(link.rev)).await?;
     Ok(crate::operations::download::answer(api.drive(), &file, &headers).await?)
-}
-
-fn unix_seconds() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }

@@ -1,8 +1,6 @@
 //! The page that shows the editor in a frame and hands it a token, and the types of files that it opens.
 //! Invariant: the token is in no address of the browser, and the page can send it to the editor only.
 
-use std::time::SystemTime;
-
 use axum::Json;
 use axum::extract::State;
 use axum::response::Response;
@@ -10,7 +8,6 @@ use http::StatusCode;
 use http::header::ACCEPT_LANGUAGE;
 use http::request::Parts;
 use onggi_base::observability::access;
-use onggi_base::observability::recent::unix_ms;
 use onggi_web::auth;
 use onggi_web::html::{Page, escaped};
 use serde_json::{Value, json};
@@ -22,7 +19,7 @@ use crate::request::{self, EntryReference, OwnDrive};
 use crate::router::DriveApi;
 
 /// Editors cannot renew a token, so it lasts for a day of work.
-const TOKEN_LIFE_MS: u64 = 10 * 60 * 60 * 1000;
+pub(super) const TOKEN_LIFE_MS: u64 = 10 * 60 * 60 * 1000;
 const LANGUAGE_BYTES_MAX: usize = 16;
 const STYLE: &str = ":root{color-scheme:light dark}body{margin:0;font:1rem/1.5 system-ui,sans-serif}\
     iframe{position:fixed;width:100%;height:100%;border:0}p{max-width:30rem;margin:2rem auto;padding:0 1rem}";
@@ -75,7 +72,7 @@ async fn with_editor(api: &DriveApi, head: &Parts) -> Result<Response> {
         entry: entry.record.id,
         created_ms: entry.record.created_ms,
         may_write,
-        expires_ms: unix_ms(SystemTime::now()) + TOKEN_LIFE_MS,
+        expires_ms: api.accounts().latest_time().unix_ms + TOKEN_LIFE_MS,
     };
     let drive = editor.drive_url().map_or_else(|| request::origin(&head.uri, &head.headers), str::to_owned);
     let address = action.address(&format!("{drive}{FILES}/{}", token.file_id()), language(head));

@@ -1,9 +1,13 @@
 //! Tokens with which an editor acts for one user on one file.
 //! Invariant: only this cluster can make one, and it is stored nowhere.
 
+use std::time::Duration;
+
 use onggi_cluster::id::{EntryId, GrantId, UserId};
+use onggi_cluster::metadata::expiry::LatestTime;
 use serde::{Deserialize, Serialize};
 
+use crate::compat::wopi::page::TOKEN_LIFE_MS;
 use crate::cursor::SealKey;
 
 #[derive(Debug, PartialEq)]
@@ -34,12 +38,13 @@ impl Token {
     }
 
     /// Returns `None` if the token is not ours, or has expired.
-    pub fn open(key: &SealKey, text: &str, now_ms: u64) -> Option<Self> {
+    pub fn open(key: &SealKey, text: &str, now: LatestTime) -> Option<Self> {
         let Fields(user, grant, owner, shared, entry, created_ms, may_write, expires_ms) =
             serde_json::from_slice(&key.open(text)?).ok()?;
         let (user, grant, owner) = (UserId(user), GrantId(grant), UserId(owner));
         let (shared, entry) = (shared.map(EntryId), EntryId(entry));
-        (now_ms < expires_ms).then_some(Self { user, grant, owner, shared, entry, created_ms, may_write, expires_ms })
+        let is_valid = now.is_within(expires_ms, Duration::from_millis(TOKEN_LIFE_MS));
+        is_valid.then_some(Self { user, grant, owner, shared, entry, created_ms, may_write, expires_ms })
     }
 
     /// Editors bring together the users whose files have the same id.
@@ -66,8 +71,8 @@ mod tests {
             expires_ms: 100,
         };
         let text = token.seal(&key);
-        assert_eq!(Token::open(&key, &text, 100), None);
-        assert_eq!(Token::open(&SealKey::derive(&[2; 32], "test"), &text, 99), None);
-        assert_eq!(Token::open(&key, &text, 99), Some(token));
+        assert_eq!(Token::open(&key, &text, LatestTime { unix_ms: 100 }), None);
+        assert_eq!(Token::open(&SealKey::derive(&[2; 32], "test"), &text, LatestTime { unix_ms: 99 }), None);
+        assert_eq!(Token::open(&key, &text, LatestTime { unix_ms: 99 }), Some(token));
     }
 }

@@ -4,12 +4,14 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_cluster::metadata::master_keys::MasterKeys;
 use onggi_cluster::metadata::secret_box::SecretBox;
 
 use super::CLOCKS_DIFFER_MS;
 use crate::accounts::{AccountError, AccountService, Result};
-use crate::{Error, Secret, fresh};
+use crate::metadata_access::MetadataAccess;
+use crate::{Error, Secret};
 
 const CARRIED_LIFE_MS: u64 = 10 * 60 * 1000;
 const PASSWORD: &str = "password";
@@ -18,12 +20,13 @@ pub(in crate::accounts) struct Seals {
     stored: SecretBox,
     /// Without earlier master keys, which would be enough to forge a ticket.
     carried: SecretBox,
+    metadata: MetadataAccess,
 }
 
 impl Seals {
-    pub fn new(master_key: &MasterKeys) -> Self {
+    pub fn new(master_key: &MasterKeys, metadata: MetadataAccess) -> Self {
         let carried = SecretBox::new(master_key.derived("onggi second factor v1").without_earlier());
-        Self { stored: SecretBox::new(master_key), carried }
+        Self { stored: SecretBox::new(master_key), carried, metadata }
     }
 
     pub fn seal_secret(&self, name: &str, secret: &[u8]) -> Result<Bytes> {
@@ -36,7 +39,7 @@ impl Seals {
 
     /// The result has 192 random bits, so it also serves as a challenge.
     pub fn issue(&self, name: &str, content: &[u8]) -> Result<Bytes> {
-        let mut dated = (fresh::unix_ms() + CARRIED_LIFE_MS).to_be_bytes().to_vec();
+        let mut dated = (self.metadata.latest_time().unix_ms + CARRIED_LIFE_MS).to_be_bytes().to_vec();
         dated.extend_from_slice(content);
         Ok(self.carried.seal(name, &dated).map_err(|error| Error::Secret(error.into()))?)
     }
@@ -44,7 +47,7 @@ impl Seals {
     pub fn redeem(&self, name: &str, issued: &[u8]) -> Option<Vec<u8>> {
         let dated = self.carried.open(name, issued).ok()?;
         let (expires_ms, content) = dated.split_first_chunk::<8>()?;
-        is_live(u64::from_be_bytes(*expires_ms), fresh::unix_ms()).then(|| content.to_vec())
+        is_live(u64::from_be_bytes(*expires_ms), self.metadata.latest_time()).then(|| content.to_vec())
     }
 
     pub fn issue_text(&self, name: &str, content: &[u8]) -> Result<String> {
@@ -57,8 +60,8 @@ impl Seals {
 }
 
 /// What a clock that was ahead has dated must not live until that date.
-fn is_live(expires_ms: u64, now_ms: u64) -> bool {
-    (1..=CARRIED_LIFE_MS + CLOCKS_DIFFER_MS).contains(&expires_ms.saturating_sub(now_ms))
+fn is_live(expires_ms: u64, now: LatestTime) -> bool {
+    (1..=CARRIED_LIFE_MS + CLOCKS_DIFFER_MS).contains(&expires_ms.saturating_sub(now.unix_ms))
 }
 
 impl AccountService {
@@ -74,11 +77,12 @@ impl AccountService {
 
 #[cfg(test)]
 mod tests {
-    use super::is_live;
+    use super::{LatestTime, is_live};
 
     #[test]
     fn a_ticket_lives_for_minutes_whichever_clock_has_dated_it() {
-        let live = [99, 100, 110, 125, 160].map(|minute: u64| is_live(minute * 60_000, 100 * 60_000));
+        let live =
+            [99, 100, 110, 125, 160].map(|minute: u64| is_live(minute * 60_000, LatestTime { unix_ms: 100 * 60_000 }));
         assert_eq!(live, [false, false, true, true, false]);
     }
 }

@@ -5,7 +5,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::account::person::{self, PersonChange, PersonRecord, Word};
 use onggi_cluster::metadata::outcome::Refusal;
@@ -14,28 +13,15 @@ use onggi_ldap::Connection;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::accounts::ldap::{LdapService, Profile, Verdict, is_current, is_named, verdict_of};
+use crate::accounts::group_links::{groups_named, lacks_denial};
+use crate::accounts::ldap::absence::Answer;
+use crate::accounts::ldap::{LdapService, Profile, Verdict, is_current, is_named};
+use crate::accounts::user_name;
 use crate::{Error, Result};
 
 const FIRST_CHECK_AFTER: Duration = Duration::from_secs(10);
 /// Connections in one round. After so many have broken, the rest waits for the next round.
 const CONNECTIONS_MAX: usize = 4;
-/// So many may leave a small company at once.
-const FEW: usize = 5;
-
-struct Answer {
-    record: PersonRecord,
-    user: UserRecord,
-    /// `None` if the search has not found the person.
-    profile: Option<Profile>,
-}
-
-impl Answer {
-    /// A wrong base, filter or permission gives the same answer. It cannot make somebody look locked.
-    fn is_absent(&self) -> bool {
-        self.profile.as_ref().is_none_or(|profile| profile.verdict == Verdict::NotAllowed)
-    }
-}
 
 impl LdapService {
     pub async fn run(self, stop: CancellationToken) {
@@ -60,7 +46,7 @@ impl LdapService {
         }
         let mut connection = self.directory.connect().await?;
         let mut groups = connection.team_groups().await?;
-        // The directory also matches a group's further names, which memberships do not follow.
+        // A group may have further names.
         groups.retain(|group| is_named(group, wanted));
         self.teams.create_for_groups(groups).await?;
         Ok(())
@@ -69,29 +55,41 @@ impl LdapService {
     async fn check_all(&self) -> Result<()> {
         let persons = self.metadata.read_system(person::of_directory).await?;
         let mut answers = self.ask_about(persons.clone()).await;
-        let (absent, enabled) = count(&answers);
-        let mut needs_proof = is_doubtful(absent, enabled);
+        let first = self.count_losses(&answers).await?;
         let mut proven = BTreeSet::new();
-        if needs_proof && let Err(error) = self.prove_leaving(&answers, absent <= FEW, &mut proven).await {
+        if first.doubts_people()
+            && let Err(error) = self.prove_leaving(&answers, first, &mut proven).await
+        {
             tracing::warn!(%error, "cannot find out whether the people who are missing have left");
         }
         // A fault that began or ended during the round shows only in some answers.
-        if (absent > 0 && !needs_proof) || !proven.is_empty() {
+        let mut second = first;
+        if first.has_unproven() || !proven.is_empty() {
             answers = self.ask_about(persons).await;
-            let (absent, enabled) = count(&answers);
-            needs_proof |= is_doubtful(absent, enabled);
+            second = self.count_losses(&answers).await?;
         }
-        if needs_proof && proven.len() < absent {
+        let needs_proof = first.doubts_people() || second.doubts_people();
+        if needs_proof && proven.len() < second.absent {
             tracing::warn!(
-                absent,
-                enabled,
+                absent = second.absent,
+                enabled = second.enabled,
                 "too many people are missing from the directory or its allowed groups, so they stay in unless it shows \
                  that they have left: see `onggi admin ldap check`, and disable them by hand if they have"
             );
         }
-        for answer in answers {
+        let doubts_groups = first.doubts_groups() || second.doubts_groups();
+        if doubts_groups {
+            tracing::warn!(
+                "the directory shows no groups, so teams, admins and temporary credentials stay as they are: check \
+                 `ldap.group_base`, `ldap.group_filter` and what `ldap.bind_dn` may read"
+            );
+        }
+        for mut answer in answers {
             if needs_proof && answer.is_absent() && !proven.contains(&answer.user.id) {
                 continue;
+            }
+            if let Some(profile) = &mut answer.profile {
+                profile.are_groups_hidden &= doubts_groups || !answer.user.enabled;
             }
             match self.obey(&answer).await {
                 Ok(()) | Err(Error::Refused(Refusal::StalePerson)) => {}
@@ -99,44 +97,6 @@ impl LdapService {
             }
         }
         Ok(())
-    }
-
-    /// Adds the absent users whose absence no wrong filter or base explains. Lost permissions look like an empty base or
-    /// group, so emptiness counts only if few are absent.
-    async fn prove_leaving(
-        &self,
-        answers: &[Answer],
-        are_few: bool,
-        proven: &mut BTreeSet<UserId>,
-    ) -> onggi_ldap::Result<()> {
-        let mut connection = self.directory.connect().await?;
-        if !are_few {
-            connection.try_searches().await?;
-        }
-        for answer in answers {
-            if !answer.user.enabled || !answer.is_absent() {
-                continue;
-            }
-            match self.has_left(&mut connection, answer, are_few).await {
-                Ok(true) => {
-                    proven.insert(answer.user.id);
-                }
-                Ok(false) | Err(onggi_ldap::Error::Unusable(_)) => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(())
-    }
-
-    async fn has_left(&self, connection: &mut Connection, answer: &Answer, are_few: bool) -> onggi_ldap::Result<bool> {
-        let Some(profile) = &answer.profile else {
-            return connection.is_gone(answer.record.directory_id().unwrap_or(""), self.metadata.latest_ms()).await;
-        };
-        if !connection.shows_allowed_groups(are_few).await? {
-            return Ok(false);
-        }
-        let groups = connection.groups_by_default(&profile.person).await?;
-        Ok(verdict_of(&groups, self.config()) == Verdict::NotAllowed)
     }
 
     /// Leaves out those about whom there is no answer.
@@ -185,8 +145,9 @@ impl LdapService {
     async fn obey(&self, answer: &Answer) -> Result<()> {
         let Answer { record, user, profile } = answer;
         if let Some(profile) = profile
-            && let Verdict::In { admin } = profile.verdict
+            && matches!(profile.verdict, Verdict::In { .. })
         {
+            let admin = profile.admin();
             self.end_iam_groups(answer, profile).await?;
             self.follow(user.id, profile).await;
             if !is_current(record, user, admin) {
@@ -200,10 +161,22 @@ impl LdapService {
         Ok(())
     }
 
-    /// Ends the temporary credentials that have a group which the person has left.
+    /// Ends the temporary credentials that have a group which the person has left, and all of them if the person has
+    /// joined a group with a Deny.
     async fn end_iam_groups(&self, answer: &Answer, profile: &Profile) -> Result<()> {
-        let (mut groups, current) = (answer.record.iam_groups.clone(), profile.iam_groups());
-        groups.retain(|group| !current.contains(group));
+        let held = answer.record.iam_groups.clone();
+        if held.is_empty() || profile.are_groups_hidden {
+            return Ok(());
+        }
+        let account = self.config().account.clone();
+        let names = profile.groups.clone();
+        let read = self.metadata.read_system(move |view| {
+            let Some(account) = user_name::find(view, &account)? else { return Ok(held.clone()) };
+            let current = groups_named(view, account.id, &names)?;
+            let ends_all = lacks_denial(view, account.id, &current, &held)?;
+            Ok(held.iter().filter(|group| ends_all || !current.contains(group)).cloned().collect())
+        });
+        let groups: Vec<String> = read.await?;
         if groups.is_empty() {
             return Ok(());
         }
@@ -219,31 +192,5 @@ impl LdapService {
         self.metadata.commit_system(SystemChange::ChangePerson(PersonChange::BeginCheck { user, step })).await?;
         let end = PersonChange::EndCheck { user, step: step + 1, sealed_token: None, word };
         self.metadata.commit_system(SystemChange::ChangePerson(end)).await.map(drop)
-    }
-}
-
-/// Returns how many of the enabled users are absent, and how many are enabled.
-fn count(answers: &[Answer]) -> (usize, usize) {
-    let enabled = answers.iter().filter(|answer| answer.user.enabled);
-    (enabled.clone().filter(|answer| answer.is_absent()).count(), enabled.count())
-}
-
-/// Returns whether so many are absent that the search may well be wrong, so that their leaving needs proof.
-fn is_doubtful(absent: usize, enabled: usize) -> bool {
-    absent > 1 && (absent == enabled || absent > FEW.max(enabled / 2))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::is_doubtful;
-
-    #[test]
-    fn some_may_leave_at_once_but_not_most() {
-        for (absent, enabled) in [(0, 0), (1, 1), (2, 3), (5, 6), (50, 100)] {
-            assert!(!is_doubtful(absent, enabled), "{absent} of {enabled}");
-        }
-        for (absent, enabled) in [(2, 2), (6, 7), (51, 100)] {
-            assert!(is_doubtful(absent, enabled), "{absent} of {enabled}");
-        }
     }
 }

@@ -6,13 +6,14 @@ use std::time::Instant;
 
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::person::{PersonChange, PersonRecord};
-use onggi_cluster::metadata::account::{SetPassword, UserRecord, query, space};
+use onggi_cluster::metadata::account::{SetPassword, UserRecord};
 use onggi_cluster::metadata::names::check_user_name;
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_storage_engine::format::Level;
 use tokio::time::timeout;
 
+use crate::accounts::group_links::groups_named;
 use crate::accounts::identity::IdentityService;
 use crate::accounts::ldap::{LdapService, Profile, Verdict, is_current};
 use crate::accounts::{AccountError, AccountService, Result, SignIn, user_name};
@@ -102,7 +103,7 @@ impl AccountService {
         let profile = bound?.ok_or(AccountError::WrongPassword)?;
         let links = match ldap.config().account.as_str() {
             "" => None,
-            account => Some(links_of(identity, account, &profile).await?),
+            account => Some(links_of(ldap, identity, account, &profile).await?),
         };
         let user = self.admit_person(ldap, &profile).await?;
         // Only now is the user known, who may be new or adopted, or have another name than the typed one.
@@ -133,14 +134,11 @@ impl AccountService {
         let _admitted = ldap.admitted.try_acquire().map_err(|_| AccountError::Busy)?;
         let _running = timeout(ldap.config().timeout, ldap.running.acquire()).await.map_err(|_| AccountError::Busy)?;
         let mut connection = ldap.directory.connect().await.map_err(unavailable)?;
-        let mut found = None;
-        if let Some(id) = id {
-            found = connection.by_id(id).await.map_err(unavailable)?;
-        }
-        if found.is_none() {
-            found = connection.by_name(&sign_in.user).await.map_err(unavailable)?;
-        }
-        let Some(person) = found else { return Ok(None) };
+        let found = match id {
+            Some(id) => connection.by_name_of_user(&sign_in.user, id).await,
+            None => connection.by_name(&sign_in.user).await,
+        };
+        let Some(person) = found.map_err(unavailable)? else { return Ok(None) };
         // A directory knows a person by several names and spellings, which must not have a budget each.
         let attempt = match user_name::is_same(&sign_in.user, &person.name) {
             true => None,
@@ -161,23 +159,24 @@ impl AccountService {
     }
 
     /// Returns the user of a person whose password was right, who is made the first time.
-    async fn admit_person(&self, ldap: &LdapService, profile: &Profile) -> Result<UserRecord> {
+    pub(super) async fn admit_person(&self, ldap: &LdapService, profile: &Profile) -> Result<UserRecord> {
         let admin = match profile.verdict {
-            Verdict::In { admin } => admin,
+            Verdict::In { .. } => profile.admin(),
             Verdict::Locked => return Err(AccountError::Disabled),
             Verdict::NotAllowed => return Err(AccountError::Denied("you are in no group that may use this server")),
         };
         let user = match ldap.record_of(profile).await? {
             Some(record) => {
                 let user = self.account(record.user).await?.ok_or(AccountError::Disabled)?.user;
-                match is_current(&record, &user, admin) {
-                    true => user.id,
-                    false => self.vouch_for(ldap, profile, user.name, admin).await?,
+                if is_current(&record, &user, admin) {
+                    user.id
+                } else {
+                    self.vouch_for(ldap, profile, record.subject, user.name).await?
                 }
             }
             None => {
-                self.prepare_name(ldap, &profile.person.name).await?;
-                self.vouch_for(ldap, profile, profile.person.name.clone(), admin).await?
+                let name = self.prepare_name(ldap, &profile.person.name).await?;
+                self.vouch_for(ldap, profile, profile.subject(), name).await?
             }
         };
         ldap.follow(user, profile).await;
@@ -185,46 +184,43 @@ impl AccountService {
         user.filter(|user| user.enabled).ok_or(AccountError::Disabled)
     }
 
-    /// Checks the name of a new person, and ends the password of a user whom they will adopt. The password comes first,
-    /// so that repeating an interrupted sign-in completes it.
-    async fn prepare_name(&self, ldap: &LdapService, name: &str) -> Result<()> {
+    /// Returns the name for the user of a new person, and ends the password of a user whom they will adopt. The password
+    /// comes first, so that repeating an interrupted sign-in completes it.
+    async fn prepare_name(&self, ldap: &LdapService, name: &str) -> Result<String> {
         if check_user_name(name).is_err() {
             return Err(AccountError::Denied("your name in the directory is not a valid user name: ask an operator"));
         }
         // Older releases would take the person for one of single sign-on.
         self.metadata.require_level(Level(3)).await?;
-        let name = name.to_owned();
-        let read = self.metadata.read_system(move |view| match query::user_by_name(view, &name)? {
-            Some(user) => Ok((space::is_space(view, user.id)?, Some(user))),
-            None => Ok((user_name::is_respelling(view, &name)?, None)),
-        });
+        let typed = name.to_owned();
+        let read = self
+            .metadata
+            .read_system(move |view| Ok((user_name::find(view, &typed)?, user_name::is_respelling(view, &typed)?)));
         let user = match read.await? {
-            (true, _) => return Err(AccountError::Denied(NAME_TAKEN)),
-            (false, None) => return Ok(()),
-            (false, Some(user)) => user.id,
+            (Some(user), _) => user,
+            (None, true) => return Err(AccountError::Denied(NAME_TAKEN)),
+            (None, false) => return Ok(name.to_owned()),
         };
-        if !ldap.config().adopt_users || user == UserId::ROOT || ldap.record_of_user(Some(user)).await?.is_some() {
-            return Ok(());
+        if ldap.config().adopt_users && user.id != UserId::ROOT && ldap.record_of_user(Some(user.id)).await?.is_none() {
+            self.end_stored_password(user.id).await?;
         }
-        // Other regions get the stored password, and would accept it.
+        Ok(user.name)
+    }
+
+    /// Other regions get the stored password of a person, and would accept it.
+    pub(super) async fn end_stored_password(&self, user: UserId) -> Result<()> {
         let hash = self.hasher.hash(KeyPair::generate().secret).await?;
         let change = SetPassword { user, hash, ends_app_passwords: false, expected: None };
         self.commit_system(SystemChange::SetPassword(change)).await.map(drop)
     }
 
-    async fn vouch_for(
-        &self,
-        ldap: &LdapService,
-        profile: &Profile,
-        name: String,
-        admin: Option<bool>,
-    ) -> Result<UserId> {
+    async fn vouch_for(&self, ldap: &LdapService, profile: &Profile, subject: String, name: String) -> Result<UserId> {
         let change = PersonChange::Vouched {
-            subject: profile.subject(),
+            subject,
             name,
             quota_bytes: ldap.config().quota.map(|quota| quota.0),
             adopts: ldap.config().adopt_users,
-            admin,
+            admin: profile.admin(),
             sealed_token: None,
             issued_ms: profile.said_ms,
         };
@@ -237,12 +233,19 @@ impl AccountService {
     }
 }
 
-async fn links_of(identity: &IdentityService, account: &str, profile: &Profile) -> Result<(UserId, Vec<String>)> {
+async fn links_of(
+    ldap: &LdapService,
+    identity: &IdentityService,
+    account: &str,
+    profile: &Profile,
+) -> Result<(UserId, Vec<String>)> {
     let account = match identity.user_by_name(account).await {
         Err(Error::Refused(_)) => return Err(AccountError::Denied("`ldap.account` names no user")),
         account => account?.id,
     };
-    let links = identity.links_with_policies(account, profile.iam_groups()).await?;
+    let names = profile.groups.clone();
+    let groups = ldap.metadata.read_system(move |view| groups_named(view, account, &names)).await?;
+    let links = identity.links_with_policies(account, groups).await?;
     match links.is_empty() {
         true => Err(AccountError::Denied("none of your groups is an IAM group with a policy")),
         false => Ok((account, links)),
@@ -254,7 +257,7 @@ fn too_many(retry_after: std::time::Duration) -> AccountError {
 }
 
 /// The cause is only logged, because the caller is not authenticated.
-fn unavailable(error: onggi_ldap::Error) -> AccountError {
+pub(super) fn unavailable(error: onggi_ldap::Error) -> AccountError {
     tracing::warn!(%error, "cannot ask the directory; see `onggi admin ldap check`");
     let error = onggi_cluster::Error::new(onggi_cluster::ErrorKind::Unavailable, "the directory cannot be asked");
     AccountError::Service(error.into())

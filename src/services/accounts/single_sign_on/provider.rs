@@ -14,9 +14,9 @@ use onggi_base::outside::{JsonClient, quoted, read_secret};
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::Secret;
 use crate::accounts::single_sign_on::Refused;
 use crate::accounts::single_sign_on::token::{Claims, Expected, Token};
-use crate::{Secret, fresh};
 
 const FETCH_PAUSE: Duration = Duration::from_secs(5);
 /// So long a key may be believed after the provider has withdrawn it.
@@ -126,13 +126,13 @@ impl Provider {
     }
 
     /// Returns the claims of a token, and which of the audiences it names.
-    pub async fn verify(&self, token: Token<'_>, audiences: &[&str]) -> Result<(Claims, String), Refused> {
+    pub async fn verify(&self, token: Token<'_>, audiences: &[&str], now_ms: u64) -> Result<(Claims, String), Refused> {
         let mut description = self.description().await?;
         if !token.is_signed_by(&description.keys) {
             // The provider may have a new key.
             description = self.fetch_seldom().await?;
         }
-        token.into_claims(&description.keys, &Expected { issuer: &self.issuer, audiences, now_ms: fresh::unix_ms() })
+        token.into_claims(&description.keys, &Expected { issuer: &self.issuer, audiences, now_ms })
     }
 
     /// Returns what the provider says about the person besides their ID token. `None`: it has no such call.

@@ -9,6 +9,7 @@ use onggi_cluster::metadata::tree::command::At;
 use onggi_cluster::metadata::tree::{LinkRecord, LinkRole, SessionKind, TreePath};
 use subtle::ConstantTimeEq;
 
+use crate::Error;
 use crate::access::standing;
 use crate::drive::actor::Actor;
 use crate::drive::attributes::Attributes;
@@ -22,7 +23,6 @@ use crate::drive::session::{NewSession, Pieces, Session};
 use crate::drive::session_details::{LinkDestination, SessionDetails, SessionMode};
 use crate::drive::shares::{Result, ShareError, ShareService};
 use crate::drive::whole_folder::WholeFolder;
-use crate::{Error, fresh};
 
 /// Name of the device in the history.
 const DEVICE: &str = "share link";
@@ -49,7 +49,7 @@ impl ShareService {
         let OpenedLink { actor, stored } = self.open(token).await?;
         let link = stored.link;
         if let Some(phc) = &link.password {
-            let is_unlocked = |proof| self.key.is_unlocked(link.link, phc, proof, fresh::unix_ms());
+            let is_unlocked = |proof| self.key.is_unlocked(link.link, phc, proof, self.metadata.latest_time());
             if !unlocked.is_some_and(is_unlocked) {
                 return Err(ShareError::PasswordRequired);
             }
@@ -92,7 +92,7 @@ impl ShareService {
         if !is_the_one {
             return Err(gone());
         }
-        if stored.link.expires_ms.is_some_and(|expires_ms| expires_ms <= fresh::unix_ms()) {
+        if stored.link.expires_ms.is_some_and(|expires_ms| self.metadata.latest_time().has_reached(expires_ms)) {
             return Err(Error::Refused(Refusal::LinkExpired).into());
         }
         Ok(OpenedLink { actor, stored })

@@ -6,11 +6,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hmac::{Hmac, KeyInit, Mac};
 use onggi_cluster::id::{LinkId, UserId};
+use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_cluster::metadata::master_keys::MasterKeys;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
 use crate::Secret;
+use crate::drive::shares::UNLOCKED_FOR;
 
 const PREFIX: &str = "onl_";
 const USER_BYTES: usize = 8;
@@ -71,9 +73,11 @@ impl ShareKey {
         URL_SAFE_NO_PAD.encode([&time[..], &tag[..]].concat())
     }
 
-    pub(super) fn is_unlocked(&self, link: LinkId, password_hash: &str, proof: &str, now_ms: u64) -> bool {
+    pub(super) fn is_unlocked(&self, link: LinkId, password_hash: &str, proof: &str, now: LatestTime) -> bool {
         let time = URL_SAFE_NO_PAD.decode(proof).ok().and_then(|bytes| bytes.first_chunk().copied());
-        let Some(expires_ms) = time.map(u64::from_be_bytes).filter(|expires_ms| now_ms < *expires_ms) else {
+        let Some(expires_ms) =
+            time.map(u64::from_be_bytes).filter(|expires_ms| now.is_within(*expires_ms, UNLOCKED_FOR))
+        else {
             return false;
         };
         self.unlock_proof(link, password_hash, expires_ms).as_bytes().ct_eq(proof.as_bytes()).into()
@@ -136,13 +140,16 @@ mod tests {
     fn a_proof_is_for_one_link_one_password_and_some_time() {
         let key = ShareKey::derive(&[1; 32]);
         let proof = key.unlock_proof(LINK, "hash", 1000);
-        assert!(key.is_unlocked(LINK, "hash", &proof, 999));
-        assert!(!key.is_unlocked(LINK, "hash", &proof, 1000), "too late");
-        assert!(!key.is_unlocked(LINK, "another", &proof, 999), "the password was changed");
-        assert!(!key.is_unlocked(LinkId([8; 16]), "hash", &proof, 999));
+        assert!(key.is_unlocked(LINK, "hash", &proof, LatestTime { unix_ms: 999 }));
+        assert!(!key.is_unlocked(LINK, "hash", &proof, LatestTime { unix_ms: 1000 }), "too late");
+        assert!(!key.is_unlocked(LINK, "another", &proof, LatestTime { unix_ms: 999 }), "the password was changed");
+        assert!(!key.is_unlocked(LinkId([8; 16]), "hash", &proof, LatestTime { unix_ms: 999 }));
         let later = URL_SAFE_NO_PAD
             .encode([&2000_u64.to_be_bytes()[..], &URL_SAFE_NO_PAD.decode(&proof).unwrap()[8..]].concat());
-        assert!(!key.is_unlocked(LINK, "hash", &later, 999), "a forged time");
-        assert!(!key.is_unlocked(LINK, "hash", "", 0) && !key.is_unlocked(LINK, "hash", "AAAA", 0));
+        assert!(!key.is_unlocked(LINK, "hash", &later, LatestTime { unix_ms: 999 }), "a forged time");
+        assert!(
+            !key.is_unlocked(LINK, "hash", "", LatestTime { unix_ms: 0 })
+                && !key.is_unlocked(LINK, "hash", "AAAA", LatestTime { unix_ms: 0 })
+        );
     }
 }

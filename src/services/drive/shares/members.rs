@@ -209,7 +209,7 @@ impl ShareService {
             }
         };
         for note in notes {
-            if is_gone && note.noted_ms + ROW_LIFE.as_millis() as u64 <= self.metadata.now_ms() {
+            if is_gone && note.noted_ms + ROW_LIFE.as_millis() as u64 <= self.metadata.earliest_ms() {
                 self.forget(actor.principal.user, root, *note).await?;
             }
         }

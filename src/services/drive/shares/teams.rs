@@ -18,6 +18,7 @@ use super::{FolderMember, Result, ShareService, SharedRoot};
 use crate::Error;
 use crate::accounts::teams::TeamService;
 use crate::drive::actor::Actor;
+use crate::drive::departure::Departure;
 
 const SUGGESTIONS_MAX: usize = 10;
 
@@ -51,10 +52,18 @@ impl ShareService {
         Ok(FolderMember { id, user: team.name, is_team: true, member })
     }
 
+    /// A team that is removed from a whole space also loses its shares inside, and so do its members.
     pub async fn remove_team(&self, actor: &Actor, at: At, name: &str) -> Result<()> {
         let folder = self.drive.entry(actor, at).await?.record.id;
         let team = self.teams().by_name(name).await?;
-        self.drive.remove_member(actor, folder, team.id).await?;
+        let removal = self.drive.remove_member(actor, folder, team.id);
+        if folder == EntryId::ROOT {
+            // Fails unless the actor may change the members.
+            self.drive.members(actor, folder).await?;
+            Departure::from_space(&self.metadata, &actor.principal, team.id).await?.around(removal).await?;
+        } else {
+            removal.await?;
+        }
         audit(actor, "remove a team", &team.name, folder);
         Ok(())
     }

@@ -83,7 +83,7 @@ impl TransferService {
         let jobs = self.drive.metadata.read_system_as_known_here(transfer::transfers).await?;
         for job in jobs {
             if !job.state.is_running() {
-                if job.changed_ms.saturating_add(KEPT_MS) <= self.drive.metadata.now_ms() {
+                if job.changed_ms.saturating_add(KEPT_MS) <= self.drive.metadata.earliest_ms() {
                     self.commit(TransferChange::Forget { id: job.id, step: job.step }).await?;
                 }
                 continue;

@@ -1,5 +1,5 @@
 //! Lists: the contents of a folder, the revisions of a file, the trash, sessions, links. Each page is one scan.
-//! Cost: `session_parts` and `members` are linear in what they return.
+//! Cost: `session_parts`, `members` and `all_members` are linear in what they return.
 
 use std::ops::ControlFlow;
 
@@ -235,6 +235,16 @@ pub fn members(view: &dyn MetadataView, space: TreeSpace, folder: EntryId) -> Re
         other => Err(Error::new(ErrorKind::Corrupt, format!("unexpected key among members: {other:?}"))),
     };
     rows.into_iter().map(of_user).collect()
+}
+
+/// The members of all folders and files of the tree, each with the entry.
+pub fn all_members(view: &dyn MetadataView, space: TreeSpace) -> Result<Vec<(EntryId, UserId)>> {
+    let range = KeyRange { from: space.members_of(EntryId(0)).from, to: space.members_of(EntryId(u64::MAX)).to };
+    let pair = |(key, _)| match key {
+        TreeKey::Member { folder, user } => Ok((folder, user)),
+        other => Err(Error::new(ErrorKind::Corrupt, format!("unexpected key among members: {other:?}"))),
+    };
+    page::<MemberRecord>(view, &range, usize::MAX)?.into_iter().map(pair).collect()
 }
 
 // Page: the first records of a range of a table.

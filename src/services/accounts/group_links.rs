@@ -1,0 +1,65 @@
+//! The IAM groups that a session gets for the groups of a directory or an identity provider.
+//! Invariant: no spelling of a group's name escapes the Deny of an IAM group.
+
+use std::collections::BTreeSet;
+
+use onggi_cluster::Result;
+use onggi_cluster::id::UserId;
+use onggi_cluster::metadata::account::iam::{self, GROUP, IamPolicy, ListIdentities};
+use onggi_cluster::metadata::view::MetadataView;
+use serde_json::{Value, json};
+
+/// Begins a link that gives only the Deny statements of the stored name after it. Older releases ignore it.
+pub(crate) const DENIALS_OF: &str = "deny:";
+
+/// Returns the stored names of the account's IAM groups that have one of these names, in any case.
+pub(crate) fn groups_named(view: &dyn MetadataView, account: UserId, names: &[String]) -> Result<Vec<String>> {
+    let wanted: BTreeSet<String> = names.iter().map(|name| name.to_lowercase()).collect();
+    let mut list = ListIdentities { kind: GROUP, limit: usize::MAX, ..ListIdentities::default() };
+    let mut found = Vec::new();
+    loop {
+        let page = iam::list_identities(view, account, &list)?;
+        let named = page.identities.into_iter().filter(|group| wanted.contains(&group.shown_name().to_lowercase()));
+        found.extend(named.map(|group| group.name));
+        let Some(next) = page.next else { return Ok(found) };
+        list.after = next;
+    }
+}
+
+/// Returns the policies that the links of a session give.
+pub(crate) fn policies(view: &dyn MetadataView, account: UserId, links: &[String]) -> Result<Vec<IamPolicy>> {
+    let whole = links.iter().filter(|link| !link.starts_with(DENIALS_OF)).cloned().collect();
+    let denying = links.iter().filter_map(|link| link.strip_prefix(DENIALS_OF)).map(String::from).collect();
+    let mut policies = iam::linked_policies(view, account, whole)?;
+    policies.extend(iam::linked_policies(view, account, denying)?.into_iter().filter_map(denials));
+    Ok(policies)
+}
+
+/// Returns whether one of the groups that are not `held` has a Deny.
+pub(crate) fn lacks_denial(
+    view: &dyn MetadataView,
+    account: UserId,
+    groups: &[String],
+    held: &[String],
+) -> Result<bool> {
+    let others = groups.iter().filter(|group| !held.contains(group)).cloned().collect();
+    Ok(iam::linked_policies(view, account, others)?.into_iter().any(|policy| denials(policy).is_some()))
+}
+
+/// Returns the Deny statements of a policy, if it has any. One that cannot be read denies everything.
+fn denials(policy: IamPolicy) -> Option<IamPolicy> {
+    let Ok(Value::Object(mut document)) = serde_json::from_str(&policy.document) else {
+        let document = json!({"Statement": {"Effect": "Deny", "Action": "*", "Resource": "*"}});
+        return Some(IamPolicy { document: document.to_string(), ..policy });
+    };
+    let mut statements = match document.remove("Statement")? {
+        Value::Array(statements) => statements,
+        statement => vec![statement],
+    };
+    statements.retain(|statement| statement["Effect"] == "Deny");
+    if statements.is_empty() {
+        return None;
+    }
+    document.insert("Statement".to_owned(), Value::Array(statements));
+    Some(IamPolicy { document: Value::Object(document).to_string(), ..policy })
+}

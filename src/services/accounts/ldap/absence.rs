@@ -1,0 +1,151 @@
+//! Decides whether people and groups that a check misses are gone, or only hidden by wrong settings or permissions.
+//! Invariant: what many lose at once needs proof. What one person loses needs none, because nothing could prove it.
+
+use std::collections::BTreeSet;
+
+use onggi_cluster::id::UserId;
+use onggi_cluster::metadata::account::person::PersonRecord;
+use onggi_cluster::metadata::account::{UserRecord, team};
+use onggi_ldap::{Connection, Person};
+
+use crate::Result;
+use crate::accounts::ldap::{LdapService, Profile, Verdict, verdict_of};
+
+/// So many may leave a small company at once.
+const FEW: usize = 5;
+/// People who are looked up again, to see that the directory still shows people.
+const WITNESSES_MAX: usize = 3;
+
+/// What one round of the check has heard about a person.
+pub(super) struct Answer {
+    pub record: PersonRecord,
+    pub user: UserRecord,
+    /// `None` if the search has not found the person.
+    pub profile: Option<Profile>,
+}
+
+impl Answer {
+    /// A wrong base, filter or permission gives the same answer. It cannot make somebody look locked.
+    pub fn is_absent(&self) -> bool {
+        self.profile.as_ref().is_none_or(|profile| profile.verdict == Verdict::NotAllowed)
+    }
+}
+
+/// Counts of the enabled users in one round.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Losses {
+    pub enabled: usize,
+    pub absent: usize,
+    /// Those who would lose a right because the directory shows no groups at all.
+    pub without_groups: usize,
+}
+
+impl Losses {
+    /// Returns whether so many are absent that the search may well be wrong, so that their leaving needs proof.
+    pub fn doubts_people(self) -> bool {
+        self.absent > 1 && (self.absent == self.enabled || self.absent > FEW.max(self.enabled / 2))
+    }
+
+    pub fn doubts_groups(self) -> bool {
+        self.without_groups > 1
+    }
+
+    /// Returns whether somebody would lose access without proof.
+    pub fn has_unproven(self) -> bool {
+        (self.absent > 0 && !self.doubts_people()) || (self.without_groups > 0 && !self.doubts_groups())
+    }
+}
+
+impl LdapService {
+    pub(super) async fn count_losses(&self, answers: &[Answer]) -> Result<Losses> {
+        let mut losses = Losses::default();
+        for answer in answers.iter().filter(|answer| answer.user.enabled) {
+            losses.enabled += 1;
+            losses.absent += usize::from(answer.is_absent());
+            if answer.profile.as_ref().is_some_and(|profile| profile.are_groups_hidden) {
+                losses.without_groups += usize::from(self.has_rights_of_groups(answer).await?);
+            }
+        }
+        Ok(losses)
+    }
+
+    async fn has_rights_of_groups(&self, answer: &Answer) -> Result<bool> {
+        let user = answer.user.id;
+        let teams = self.metadata.read_system(move |view| team::teams_of(view, user)).await?;
+        Ok(teams.iter().any(|(_, member)| member.is_from_group)
+            || !answer.record.iam_groups.is_empty()
+            || (answer.user.admin && !self.config().admin_groups.is_empty()))
+    }
+
+    /// Adds the absent users whose absence no wrong filter, base or permission explains.
+    pub(super) async fn prove_leaving(
+        &self,
+        answers: &[Answer],
+        losses: Losses,
+        proven: &mut BTreeSet<UserId>,
+    ) -> onggi_ldap::Result<()> {
+        let mut connection = self.directory.connect().await?;
+        let found = answers.iter().filter_map(|answer| answer.profile.as_ref());
+        let mut witnesses: Vec<String> = found.map(|profile| profile.person.id.clone()).collect();
+        let mut vanished = Vec::new();
+        for answer in answers.iter().filter(|answer| answer.user.enabled && answer.is_absent()) {
+            let id = answer.record.directory_id().unwrap_or("");
+            let has_left = match &answer.profile {
+                Some(profile) => self.has_left_groups(&mut connection, &profile.person, losses).await,
+                None => match connection.by_id_in_domain(id).await {
+                    Ok(Some(person)) => {
+                        witnesses.push(id.to_owned());
+                        Ok(person.is_locked(self.metadata.latest_time().unix_ms))
+                    }
+                    Ok(None) => {
+                        vanished.push(answer.user.id);
+                        continue;
+                    }
+                    Err(error) => Err(error),
+                },
+            };
+            match has_left {
+                Ok(true) => {
+                    proven.insert(answer.user.id);
+                }
+                Ok(false) | Err(onggi_ldap::Error::Unusable(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        // Last, because people may have been hidden since the witnesses were found.
+        witnesses.truncate(WITNESSES_MAX);
+        if !vanished.is_empty() && connection.shows_people(&witnesses).await? {
+            proven.extend(vanished);
+        }
+        Ok(())
+    }
+
+    /// In some directories, lost permissions look like an empty group, so emptiness counts only if few are absent.
+    async fn has_left_groups(
+        &self,
+        connection: &mut Connection,
+        person: &Person,
+        losses: Losses,
+    ) -> onggi_ldap::Result<bool> {
+        let groups = connection.groups_by_default(person).await?;
+        if verdict_of(&groups, self.config()) != Verdict::NotAllowed {
+            return Ok(false);
+        }
+        connection.shows_allowed_groups(losses.absent <= FEW).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Losses;
+
+    #[test]
+    fn some_may_leave_at_once_but_not_most() {
+        for (absent, enabled) in [(0, 0), (1, 1), (2, 3), (5, 6), (50, 100)] {
+            assert!(!Losses { absent, enabled, without_groups: 0 }.doubts_people(), "{absent} of {enabled}");
+        }
+        for (absent, enabled) in [(2, 2), (6, 7), (51, 100)] {
+            assert!(Losses { absent, enabled, without_groups: 0 }.doubts_people(), "{absent} of {enabled}");
+        }
+    }
+}

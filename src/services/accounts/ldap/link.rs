@@ -1,0 +1,41 @@
+//! Gives an existing user to an entry of the directory, for an operator: after the entry was deleted and created again,
+//! it has another id.
+
+use onggi_cluster::id::UserId;
+use onggi_cluster::metadata::account::UserRecord;
+use onggi_cluster::metadata::account::person::PersonChange;
+use onggi_cluster::metadata::system_change::SystemChange;
+use onggi_storage_engine::format::Level;
+
+use crate::accounts::ldap::sign_in::unavailable;
+use crate::accounts::ldap::{LdapService, Profile, Verdict};
+use crate::accounts::{AccountError, AccountService, Result};
+
+impl AccountService {
+    /// `name` finds the entry, as at a sign-in. The user keeps files, keys and shares; their sign-ins end.
+    pub async fn link_to_directory(&self, ldap: &LdapService, user: &UserRecord, name: &str) -> Result<Profile> {
+        if user.id == UserId::ROOT {
+            return Err(AccountError::Invalid("root cannot be linked to the directory"));
+        }
+        self.metadata.require_level(Level(4)).await?;
+        let profile = ldap.look_up(name).await.map_err(unavailable)?;
+        let profile = profile.ok_or(AccountError::Invalid("the directory has nobody with this name"))?;
+        if ldap.user_of(&profile).await?.is_some_and(|holder| holder != user.id) {
+            return Err(AccountError::Invalid("this person has another user already: delete that user first"));
+        }
+        let change = PersonChange::LinkSubject { user: user.id, subject: profile.subject() };
+        self.commit_system(SystemChange::ChangePerson(change)).await?;
+        self.end_stored_password(user.id).await?;
+        let dn = profile.person.dn.escape_debug();
+        tracing::info!(target: "onggi::audit", user = %user.name, %dn, "the user was linked to an entry of the directory");
+        // The next check disables the user of a person who is not in.
+        if matches!(profile.verdict, Verdict::In { .. }) {
+            match self.admit_person(ldap, &profile).await {
+                // A user whom an operator has disabled stays so.
+                Ok(_) | Err(AccountError::Disabled) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(profile)
+    }
+}
