@@ -178,7 +178,8 @@ fn a_policy_may_deny_the_owner_all_but_the_policy() {
         Action::Decrypt,
         Action::GenerateDataKey,
     ];
-    let of_roles = [Action::AssumeRole, Action::AssumeRoleWithWebIdentity, Action::TagSession];
+    let of_roles =
+        [Action::AssumeRole, Action::AssumeRoleWithWebIdentity, Action::TagSession, Action::GetFederationToken];
     for action in Action::ALL.iter().filter(|action| !of_service.contains(action) && !of_roles.contains(action)) {
         assert_eq!(who(&access, *action, None), if open.contains(action) { "owner" } else { "" }, "{action:?}");
     }
