@@ -118,6 +118,7 @@ async fn signer(api: &AdminApi, head: &Parts, body: Option<&Bytes>) -> Result<Pr
         query: &query,
         target: &Target::Service,
         now: SystemTime::now(),
+        latest: api.services.accounts.latest_time(),
     };
     let mut principal = None;
     let found = &mut principal;

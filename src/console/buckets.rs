@@ -127,7 +127,8 @@ impl PageUser {
     ) -> Result<Admission> {
         let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(query).finish();
         let route = Route { operation, target, query: S3Query::parse(&query)? };
-        let sender = condition_keys::sender(Some(self.principal.clone()), self.info.origin(), None, &self.headers);
+        let now = api.services().accounts.latest_time();
+        let sender = condition_keys::sender(Some(self.principal.clone()), self.info.origin(), None, &self.headers, now);
         let admission = authorize::admit(api.services(), sender, &route, &self.headers).await?;
         if admission.restricted.is_none() {
             self.require_own(api, route.target.bucket()?).await?;
@@ -151,7 +152,8 @@ impl PageUser {
         if error.0.status != StatusCode::NOT_FOUND {
             return error;
         }
-        let sender = condition_keys::sender(Some(self.principal.clone()), self.info.origin(), None, &self.headers);
+        let now = api.services().accounts.latest_time();
+        let sender = condition_keys::sender(Some(self.principal.clone()), self.info.origin(), None, &self.headers, now);
         match api.services().policies.admit(sender, &object.bucket).await {
             Ok(Admission { restricted, .. }) if !authorize::hides_missing(restricted.as_ref(), object.key.as_str()) => {
                 error

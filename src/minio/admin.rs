@@ -56,8 +56,9 @@ pub async fn answer(endpoints: &Endpoints, request: Request<RequestBody>, inside
     let (head, body) = request.into_parts();
     let query = Query::parse(head.uri.query().unwrap_or(""))?;
     let (method, uri, headers) = (&head.method, &head.uri, &head.headers);
+    let latest = inside.services.accounts.latest_time();
     let signed =
-        SignedRequest { method, uri, headers, query: &query, target: &Target::Service, now: SystemTime::now() };
+        SignedRequest { method, uri, headers, query: &query, target: &Target::Service, now: SystemTime::now(), latest };
     let (mut principal, mut secret, token) = (None, None, session_token(headers, &query));
     let (found, kept) = (&mut principal, &mut secret);
     let look_up = |access_key| async move {

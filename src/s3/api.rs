@@ -203,7 +203,8 @@ impl S3Api {
         info: &RequestInfo,
     ) -> Result<(RequestSender, Secret)> {
         let (method, uri, headers) = (&head.method, &head.uri, &head.headers);
-        let signed = SignedRequest { method, uri, headers, query, target, now: SystemTime::now() };
+        let latest = self.services.accounts.latest_time();
+        let signed = SignedRequest { method, uri, headers, query, target, now: SystemTime::now(), latest };
         if body_of_anonymous(&signed)?.is_some() {
             return Err(ErrorCode::AccessDenied.into());
         }
@@ -217,7 +218,7 @@ impl S3Api {
         let proven = self.authenticator.authenticate(signed, look_up).await?;
         let (principal, secret) = principal.zip(secret).ok_or(ErrorCode::AccessDenied)?;
         access::is_asked_by(&principal.name);
-        Ok((condition_keys::sender(Some(principal), info.origin(), Some(proven.signature), headers), secret))
+        Ok((condition_keys::sender(Some(principal), info.origin(), Some(proven.signature), headers, latest), secret))
     }
 
     /// Runs a call of IAM for a person on the web page.
@@ -343,7 +344,8 @@ impl S3Api {
         let route = router::route(request.method(), request.uri(), request.headers(), &[])?;
         let (operation, (head, document)) = (route.operation, request.into_parts());
         let body = RequestBody::new(Full::new(document).map_err(BoxError::from).boxed(), BodyIntegrity::Unsigned);
-        let sender = condition_keys::sender(Some(user), info.origin(), None, &head.headers);
+        let now = self.services.accounts.latest_time();
+        let sender = condition_keys::sender(Some(user), info.origin(), None, &head.headers, now);
         let request = self.admit_as(sender, head, body, route, info).await?;
         operation.run(&self.services, request).await
     }
@@ -352,6 +354,7 @@ impl S3Api {
     /// point.
     async fn admit(&self, request: http::Request<Incoming>, route: Route, info: &RequestInfo) -> Result<Request> {
         let (mut head, incoming) = request.into_parts();
+        let latest = self.services.accounts.latest_time();
         let signed = SignedRequest {
             method: &head.method,
             uri: &head.uri,
@@ -359,6 +362,7 @@ impl S3Api {
             query: &route.query,
             target: &route.target,
             now: SystemTime::now(),
+            latest,
         };
         let (principal, body, signature, is_presigned) = match body_of_anonymous(&signed)? {
             Some(body) => (None, body, None, false),
@@ -381,7 +385,7 @@ impl S3Api {
         if is_presigned {
             hoisted::add_to(&mut head.headers, &route.query, route.operation)?;
         }
-        let sender = condition_keys::sender(principal, info.origin(), signature, &head.headers);
+        let sender = condition_keys::sender(principal, info.origin(), signature, &head.headers, latest);
         self.admit_as(sender, head, RequestBody::new(incoming, body), route, info).await
     }
 

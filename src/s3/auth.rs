@@ -18,6 +18,7 @@ use http::header::AUTHORIZATION;
 use http::{HeaderMap, Method, Uri};
 use onggi_base::admission::ticket::{self, Sender};
 use onggi_base::observability::access;
+use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_services::accounts::identity::{Credentials, SESSION_KEY_PREFIX};
 use onggi_services::{Error, Principal, Services};
 
@@ -58,7 +59,10 @@ pub struct SignedRequest<'a> {
     pub headers: &'a HeaderMap,
     pub query: &'a Query,
     pub target: &'a Target,
+    /// The wall clock, with which the client's clock must agree.
     pub now: SystemTime,
+    /// Presigned URLs expire by it.
+    pub latest: LatestTime,
 }
 
 #[derive(Clone, Debug)]

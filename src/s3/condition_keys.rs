@@ -7,6 +7,7 @@ use std::time::SystemTime;
 use http::HeaderMap;
 use onggi_base::http::etag;
 use onggi_base::http::timestamp::unix_seconds;
+use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_cluster::metadata::named_key;
 use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::object::command::{VersionSelector, WriteCondition};
@@ -38,6 +39,7 @@ pub fn sender(
     origin: RequestOrigin,
     signature: Option<Signature>,
     headers: &HeaderMap,
+    now: LatestTime,
 ) -> RequestSender {
     let mut facts = Facts::default();
     let mut add_header = |key: &'static str, name: &str| {
@@ -51,7 +53,7 @@ pub fn sender(
         true => facts.add("s3:x-amz-content-sha256", UNSIGNED_PAYLOAD),
         false => add_header("s3:x-amz-content-sha256", "x-amz-content-sha256"),
     }
-    let now_s = unix_seconds(SystemTime::now());
+    let now_s = now.unix_seconds();
     facts.add("aws:currenttime", now_s.to_string());
     facts.add("aws:epochtime", now_s.to_string());
     if let Some(Signature { place, made_s, .. }) = signature {

@@ -98,7 +98,8 @@ impl IamApi {
         let form = form_text(&body)?;
         // Some clients of MinIO send the parameters in the query.
         let form = Query::parse(if form.is_empty() { head.uri.query().unwrap_or("") } else { form })?;
-        let sender = |caller| condition_keys::sender(caller, info.origin(), None, &head.headers);
+        let now = self.services.accounts.latest_time();
+        let sender = |caller| condition_keys::sender(caller, info.origin(), None, &head.headers, now);
         Ok(if form.get("Action") == Some(WITH_TOKEN) {
             let call = Call::parse(form)?;
             (Some(call.assume_with_token(&self.services, &sender(None)).await?), call)
@@ -130,6 +131,7 @@ impl IamApi {
             query: &query,
             target: &Target::Service,
             now: SystemTime::now(),
+            latest: self.services.accounts.latest_time(),
         };
         let authorization = head.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or("");
         let authenticator = if authorization.contains("/sts/aws4_request") { &self.sts } else { &self.iam };

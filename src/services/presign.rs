@@ -11,6 +11,7 @@ use aws_sigv4::http_request::{
 };
 use aws_sigv4::sign::v4;
 use onggi_base::percent::segment;
+use onggi_cluster::metadata::expiry::LatestTime;
 
 /// How clients reach the S3 API.
 #[derive(Clone, Debug)]
@@ -44,10 +45,11 @@ impl Presigner {
         base: &str,
         key: &KeyPair,
         part: &PartAddress<'_>,
+        now: LatestTime,
         life: Duration,
     ) -> Result<String, BoxError> {
         let query = format!("partNumber={}&uploadId={}", part.number, part.upload);
-        self.sign("PUT", format!("{}?{query}", address(base, part.bucket, part.key)), base, key, life)
+        self.sign("PUT", format!("{}?{query}", address(base, part.bucket, part.key)), base, key, now, life)
     }
 
     /// Returns a URL with which browsers save an object under its name, valid for `life`. `version` is the ID of a
@@ -58,6 +60,7 @@ impl Presigner {
         key: &KeyPair,
         object: &ObjectTarget,
         version: Option<&str>,
+        now: LatestTime,
         life: Duration,
     ) -> Result<String, BoxError> {
         let name = object.key.as_str().rsplit('/').find(|name| !name.is_empty()).unwrap_or_default();
@@ -65,11 +68,19 @@ impl Presigner {
         let version = version.map(|version| format!("&versionId={}", segment(version))).unwrap_or_default();
         let query = format!("response-content-disposition={}{version}", segment(&disposition));
         let url = format!("{}?{query}", address(base, object.bucket.as_str(), object.key.as_str()));
-        self.sign("GET", url, base, key, life)
+        self.sign("GET", url, base, key, now, life)
     }
 
     /// Adds a signature to a URL that has a query.
-    fn sign(&self, method: &str, url: String, base: &str, key: &KeyPair, life: Duration) -> Result<String, BoxError> {
+    fn sign(
+        &self,
+        method: &str,
+        url: String,
+        base: &str,
+        key: &KeyPair,
+        now: LatestTime,
+        life: Duration,
+    ) -> Result<String, BoxError> {
         let host = base.split_once("://").map_or("", |(_, host)| host);
         let identity = Credentials::new(&key.access_key, key.secret.expose(), None, None, "onggi").into();
         let mut settings = SigningSettings::default();
@@ -81,7 +92,7 @@ impl Presigner {
             .identity(&identity)
             .region(&self.region)
             .name("s3")
-            .time(SystemTime::now())
+            .time(SystemTime::UNIX_EPOCH + Duration::from_millis(now.unix_ms))
             .settings(settings)
             .build()?
             .into();

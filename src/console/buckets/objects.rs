@@ -545,7 +545,8 @@ pub async fn link(
     // The key is that of the user, not of the owner in whose name the object was found.
     let (base, key, life) =
         (api.drive.s3_address(&origin), api.drive.drive_key(user.principal.user), Duration::from_secs(asked.seconds));
-    let signed = api.drive.presigner().download(&base, &key, &object, version, life);
+    let now = api.services().accounts.latest_time();
+    let signed = api.drive.presigner().download(&base, &key, &object, version, now, life);
     let url = signed.map_err(|error| {
         tracing::error!(%error, "cannot presign the URL of an object");
         DriveError::new(

@@ -216,11 +216,12 @@ fn answer(
     let has_more = numbers.len() > PAGE_PARTS;
     numbers.truncate(PAGE_PARTS);
     let key = api.drive_key(actor.principal.user);
+    let now = api.accounts().latest_time();
     let missing: Result<Vec<MissingJson>> = numbers
         .into_iter()
         .map(|number| {
             let part = PartAddress { bucket, key: &upload.key, upload: upload.upload.clone(), number };
-            let url = api.presigner().upload_part(base, &key, &part, ADDRESS_LIFE).map_err(|error| {
+            let url = api.presigner().upload_part(base, &key, &part, now, ADDRESS_LIFE).map_err(|error| {
                 tracing::error!(%error, "cannot presign the URL of a part");
                 DriveError::new(
                     StatusCode::INTERNAL_SERVER_ERROR,

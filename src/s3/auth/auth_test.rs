@@ -6,6 +6,7 @@ mod hostile;
 mod oracle;
 mod published;
 
+use onggi_cluster::metadata::expiry::LatestTime;
 use std::time::{Duration, UNIX_EPOCH};
 
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
@@ -70,8 +71,16 @@ impl WireRequest {
         let base_domains = ["s3.amazonaws.com".to_owned()];
         let target = Target::parse(uri.path(), self.header("host"), &base_domains)?;
         let now = UNIX_EPOCH + Duration::from_secs(self.now);
-        let request =
-            SignedRequest { method: &method, uri: &uri, headers: &headers, query: &query, target: &target, now };
+        let latest = LatestTime { unix_ms: self.now * 1000 };
+        let request = SignedRequest {
+            method: &method,
+            uri: &uri,
+            headers: &headers,
+            query: &query,
+            target: &target,
+            now,
+            latest,
+        };
         let lookup =
             async |access_key: String| Ok((access_key == ACCESS_KEY).then(|| SecretKey::new(self.secret.as_str())));
         Authenticator::new(self.options.clone()).authenticate(request, lookup).await

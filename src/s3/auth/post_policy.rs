@@ -3,12 +3,12 @@
 
 use std::future::Future;
 use std::ops::RangeInclusive;
-use std::time::SystemTime;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use onggi_base::admission::ticket;
-use onggi_base::http::timestamp::{parse_date, unix_seconds};
+use onggi_base::http::timestamp::parse_date;
+use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_services::BucketName;
 use onggi_services::accounts::identity::SESSION_KEY_PREFIX;
 use serde_json::Value;
@@ -34,7 +34,7 @@ impl Authenticator {
         &self,
         form: &PostForm,
         bucket: &BucketName,
-        now: SystemTime,
+        now: LatestTime,
         lookup: L,
     ) -> Result<AuthenticatedForm>
     where
@@ -62,7 +62,7 @@ impl Authenticator {
         if form.get("x-amz-security-token").is_some() && !access_key.starts_with(SESSION_KEY_PREFIX) {
             return Err(ErrorCode::InvalidToken.into());
         }
-        let file_bytes = PostPolicy::parse(policy)?.check(form, bucket, unix_seconds(now))?;
+        let file_bytes = PostPolicy::parse(policy)?.check(form, bucket, now.unix_seconds())?;
         ticket::admit_claimed().await?;
         Ok(AuthenticatedForm { access_key, file_bytes })
     }

@@ -122,7 +122,7 @@ impl ProofV2 {
         let Ok(valid_until) = proof.time.parse::<u64>() else {
             return Err(S3Error::access_denied("Invalid date (should be seconds since epoch)"));
         };
-        let now = unix_seconds(request.now);
+        let now = request.latest.unix_seconds();
         if now > valid_until {
             return Err(expired(now, valid_until));
         }

@@ -117,7 +117,7 @@ impl ProofV4 {
             return Err(S3Error::with_message(code, message));
         };
         credential.check(&date_time, options, code)?;
-        check_validity(unix_seconds(request.now), signed_at, expires)?;
+        check_validity(request.latest.unix_seconds(), signed_at, expires)?;
         require_signed(request, &signed_headers)?;
 
         // If the hash is in a header, it is signed, because `require_signed` refuses unsigned `x-amz-*` headers.

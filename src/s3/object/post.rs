@@ -2,7 +2,6 @@
 //! form without credentials may do what the bucket policy allows everybody to do.
 
 use std::ops::RangeInclusive;
-use std::time::SystemTime;
 
 use futures::StreamExt;
 use http::header::LOCATION;
@@ -54,13 +53,13 @@ pub async fn post_object(
 ) -> Result<Reply> {
     ticket::await_body()?;
     let (form, file) = post_form::read(request.headers, BodyDataStream::new(request.body)).await?;
+    let now = services.accounts.latest_time();
     let (principal, signature, file_bytes) =
         match form.claims_identity() || claims_identity(request.headers, request.query) {
             false => (None, None, 0..=u64::MAX),
             true => {
                 let mut principal = None;
                 let found = &mut principal;
-                let now = SystemTime::now();
                 let token = form.get("x-amz-security-token");
                 let proven = authenticator
                     .authenticate_form(&form, request.bucket, now, |access_key| {
@@ -75,7 +74,7 @@ pub async fn post_object(
                 (Some(principal), Some(signature), proven.file_bytes)
             }
         };
-    let sender = condition_keys::sender(principal, request.origin, signature, request.headers);
+    let sender = condition_keys::sender(principal, request.origin, signature, request.headers, now);
 
     let headers = form.to_headers()?;
     request_fields::check_headers(Operation::PutObject, &headers)?;

@@ -26,7 +26,7 @@ mod limited;
 mod sessions;
 
 pub use limited::{ALL_RIGHTS, KeyEntry, KeyTerms, NewIamUser};
-use limited::{FoundKey, FoundLimits};
+use limited::FoundKey;
 pub use sessions::{
     FederatedUser, SESSION_KEY_PREFIX, SessionClaims, SessionParent, SessionRole, SessionTerms, TemporaryCredentials,
 };
@@ -101,7 +101,7 @@ impl IdentityService {
         if !key.enabled || !user.enabled {
             return Err(Error::Disabled);
         }
-        let limits = limits.map(FoundLimits::into_limits).transpose()?.map(Arc::new);
+        let limits = limits.map(|limits| limits.into_limits(self.metadata.latest_time())).transpose()?.map(Arc::new);
         let secret = self.unsealed(&key)?;
         Ok(Credentials { principal: Principal { limits, ..Principal::new(user, key.access_key) }, secret })
     }

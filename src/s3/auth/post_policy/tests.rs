@@ -1,9 +1,8 @@
 //! Forms signed by boto3, the same forms with changes, and single conditions.
 
-use std::time::{Duration, UNIX_EPOCH};
-
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_services::BucketName;
 
 use crate::auth::post_form::PostForm;
@@ -23,7 +22,7 @@ async fn authenticate(
 ) -> Result<AuthenticatedForm> {
     let form = PostForm::of(fields);
     let bucket = BucketName::parse(bucket).unwrap();
-    let now = UNIX_EPOCH + Duration::from_secs(now);
+    let now = LatestTime { unix_ms: now * 1000 };
     let lookup = async |access_key: String| {
         Ok((access_key == ACCESS_KEY).then(|| SecretKey::new("wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY")))
     };

@@ -7,6 +7,7 @@ use onggi_cluster::metadata::account::iam::{
     self, IamChange, IamKind, IamPolicy, IamUserRecord, IdentityPage, KeyRights, LimitedKeyRecord, ListIdentities, Term,
 };
 use onggi_cluster::metadata::account::{self, AccessKeyRecord, UserRecord};
+use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::system_change::SystemChange;
@@ -88,8 +89,8 @@ impl FoundKey {
 }
 
 impl FoundLimits {
-    pub fn into_limits(self) -> Result<KeyLimits> {
-        if self.expires_ms.is_some_and(|expires_ms| expires_ms <= fresh::unix_ms()) {
+    pub fn into_limits(self, now: LatestTime) -> Result<KeyLimits> {
+        if self.expires_ms.is_some_and(|expires_ms| now.has_reached(expires_ms)) {
             return Err(Error::Disabled);
         }
         let limits = match (self.rights, self.iam_user) {

@@ -4,6 +4,7 @@
 //! access key and the role again, so a session ends with them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -20,9 +21,10 @@ use crate::access::key_limits::{IamIdentity, KeyLimits, PRINCIPAL_TAG};
 use crate::access::policy::Facts;
 use crate::access::principal::{Principal, Secret};
 use crate::access::standing;
+use crate::accounts::group_links;
 use crate::accounts::identity::{Credentials, IdentityService};
 use crate::error::{Error, Result};
-use crate::fresh::{self, KeyPair};
+use crate::fresh::KeyPair;
 
 /// Keys of sessions begin with it, as in AWS.
 pub const SESSION_KEY_PREFIX: &str = "ASIA";
@@ -72,7 +74,7 @@ pub enum SessionParent {
     /// Somebody else who did. The session needs a role.
     Bearer,
     /// The number of a user, who gave the directory's password. The session also ends once they need a second factor,
-    /// or have left a group that its role has.
+    /// have left a group that its role has, or have joined one with a Deny.
     Password(u64),
 }
 
@@ -110,7 +112,8 @@ impl IdentityService {
     pub fn create_session(&self, parent: SessionParent, terms: SessionTerms) -> Result<TemporaryCredentials> {
         let KeyPair { secret, access_key } = KeyPair::generate();
         let access_key = format!("{SESSION_KEY_PREFIX}{}", &access_key[2..18]);
-        let expires_ms = fresh::unix_ms() + terms.seconds * 1000;
+        let now = self.metadata.latest_time();
+        let expires_ms = now.after(Duration::from_secs(terms.seconds));
         let SessionTerms { role, policy, tags, claims, federated, .. } = terms;
         let session = Session {
             parent,
@@ -118,7 +121,7 @@ impl IdentityService {
             role,
             policy,
             expires_ms,
-            issued_s: Some(fresh::unix_ms() / 1000),
+            issued_s: Some(now.unix_seconds()),
             tags,
             claims,
             federated,
@@ -135,7 +138,8 @@ impl IdentityService {
     /// Returns the credentials of a session, if the token belongs to its access key.
     pub async fn session_credentials(&self, access_key: &str, token: &str) -> Result<Credentials> {
         let session = self.open_session(access_key, token)?;
-        if session.expires_ms <= fresh::unix_ms() {
+        let issued_ms = session.issued_s.unwrap_or(0) * 1000;
+        if !self.metadata.latest_time().is_between(issued_ms, session.expires_ms) {
             return Err(Error::SessionExpired);
         }
         self.credentials_of(session, access_key, token).await
@@ -194,8 +198,8 @@ impl IdentityService {
             SessionParent::Bearer => None,
             SessionParent::Password(user) => {
                 let user = UserId(user);
-                let links = session.role.as_ref().and_then(|role| role.links.clone()).unwrap_or_default();
-                if self.metadata.read_system(move |view| has_ended(view, user, &links)).await? {
+                let role = session.role.clone();
+                if self.metadata.read_system(move |view| has_ended(view, user, role.as_ref())).await? {
                     return Err(Error::Disabled);
                 }
                 Some(self.principal_of_account(user).await?)
@@ -260,8 +264,7 @@ impl IdentityService {
         let (principal, stored_name) = (self.principal_of_account(account).await?, format!("{ROLE}{name}"));
         let limits = match links {
             Some(links) => {
-                let policies =
-                    self.metadata.read_system(move |view| iam::linked_policies(view, account, links.clone()));
+                let policies = self.metadata.read_system(move |view| group_links::policies(view, account, &links));
                 let identity = IamIdentity { name, path: "/".to_owned(), id, session: Some(session) };
                 KeyLimits::of_identity(&policies.await?, identity)
             }
@@ -282,7 +285,7 @@ impl IdentityService {
         let read = move |view: &dyn MetadataView| {
             let mut found = Vec::new();
             for link in &links {
-                if !iam::linked_policies(view, account, vec![link.clone()])?.is_empty() {
+                if !group_links::policies(view, account, std::slice::from_ref(link))?.is_empty() {
                     found.push(link.clone());
                 }
             }
@@ -295,8 +298,13 @@ impl IdentityService {
     }
 }
 
-/// Returns whether a session for the directory's password has ended. `links` are those of its role.
-fn has_ended(view: &dyn MetadataView, user: UserId, links: &[String]) -> onggi_cluster::Result<bool> {
+/// Returns whether a session for the directory's password has ended.
+fn has_ended(view: &dyn MetadataView, user: UserId, role: Option<&SessionRole>) -> onggi_cluster::Result<bool> {
+    if factor::needs_second_factor(view, user)? {
+        return Ok(true);
+    }
+    let Some(SessionRole { account, links: Some(links), .. }) = role else { return Ok(false) };
     let groups = person::of_user(view, user)?.map(|record| record.iam_groups).unwrap_or_default();
-    Ok(factor::needs_second_factor(view, user)? || links.iter().any(|link| !groups.contains(link)))
+    let has_left = links.iter().any(|link| !groups.contains(link));
+    Ok(has_left || group_links::lacks_denial(view, UserId(*account), &groups, links)?)
 }
