@@ -28,6 +28,11 @@ const SCARCE_BYTES: u64 = 1536 << 20;
 const THUMBNAIL_BYTES_MAX: u64 = 1152 << 20;
 /// Fewer thumbnails are made at once if each would get less than this, because a slow thumbnail is better than none.
 const THUMBNAIL_BYTES_MIN: u64 = 512 << 20;
+/// For the term dictionaries and the extracted texts of search.
+const SEARCH_CACHE_BYTES_MAX: u64 = 128 << 20;
+/// What a commit to a search index may take, with its merges. Tantivy does not work with less than the minimum.
+const INDEX_COMMIT_BYTES_MIN: u64 = 32 << 20;
+const INDEX_COMMIT_BYTES_MAX: u64 = 128 << 20;
 /// From this limit on, traffic between nodes and regions has its full bounds.
 const AMPLE_BYTES: u64 = 4 << 30;
 /// For a machine that does not tell its memory.
@@ -42,7 +47,8 @@ pub struct MemoryPlan {
     /// Of each disk.
     pub log_tail_bytes: u64,
     pub thumbnail_cache_bytes: u64,
-    /// For the bodies of requests.
+    pub search_cache_bytes: u64,
+    /// For the bodies of requests, for thumbnails, and for the work of search.
     pub buffer_bytes: u64,
     pub open_requests: u64,
     pub s3_connections: NonZeroUsize,
@@ -77,6 +83,11 @@ impl MemoryPlan {
         (jobs, (all / jobs.get() as u64).min(THUMBNAIL_BYTES_MAX))
     }
 
+    /// Returns what a commit to a search index takes from the buffers.
+    pub fn index_commit_bytes(&self) -> u64 {
+        (self.limit_bytes / 16).clamp(INDEX_COMMIT_BYTES_MIN, INDEX_COMMIT_BYTES_MAX)
+    }
+
     /// Lowers a bound on traffic between nodes or regions in proportion to the limit: to an eighth at 512 MiB, and no
     /// further.
     pub fn for_peers(&self, bound: usize) -> usize {
@@ -107,17 +118,22 @@ impl MemoryPlan {
 
     fn divide(config: &Config, limit_bytes: u64, budget_max: u64) -> Self {
         // A size that the operator has changed stays, and leaves less for requests.
-        let cache = |set: ByteSize, default: ByteSize| match set == default {
-            true => set.0.min((limit_bytes / 16).max(1 << 20)),
-            false => set.0,
+        let cache = |set: ByteSize, default: ByteSize, share: u64| {
+            if set == default { set.0.min(share.max(1 << 20)) } else { set.0 }
         };
         let (storage, drive) = (StorageConfig::default(), DriveConfig::default());
-        let block_cache_bytes = cache(config.storage.block_cache_bytes, storage.block_cache_bytes);
-        let write_buffer_bytes = cache(config.storage.write_buffer_bytes, storage.write_buffer_bytes);
-        let thumbnail_cache_bytes = cache(config.drive.thumbnail_cache_bytes, drive.thumbnail_cache_bytes);
+        let share = limit_bytes / 16;
+        let block_cache_bytes = cache(config.storage.block_cache_bytes, storage.block_cache_bytes, share);
+        let write_buffer_bytes = cache(config.storage.write_buffer_bytes, storage.write_buffer_bytes, share);
+        let search_cache_bytes = if config.drive.search_contents { SEARCH_CACHE_BYTES_MAX.min(share / 2) } else { 0 };
+        // Thumbnails are on the disk, too, so their cache gives way to that of search before requests do.
+        let thumbnail_share = if limit_bytes < SCARCE_BYTES { share - search_cache_bytes } else { share };
+        let thumbnail_cache_bytes =
+            cache(config.drive.thumbnail_cache_bytes, drive.thumbnail_cache_bytes, thumbnail_share);
         let disks = config.data_dirs().len() as u64;
         let log_tail_bytes = LOG_TAIL_BYTES.min(limit_bytes / 32 / disks);
-        let taken = [FIXED_BYTES, block_cache_bytes, write_buffer_bytes, thumbnail_cache_bytes, disks * log_tail_bytes];
+        let drive_cache_bytes = thumbnail_cache_bytes + search_cache_bytes;
+        let taken = [FIXED_BYTES, block_cache_bytes, write_buffer_bytes, drive_cache_bytes, disks * log_tail_bytes];
         let budget = taken.into_iter().fold(limit_bytes, u64::saturating_sub).clamp(BUDGET_BYTES_MIN, budget_max);
         let connections = usize::try_from(budget / 4 / CONNECTION_BYTES).unwrap_or(usize::MAX);
         let at_least_one = |count: usize| NonZeroUsize::new(count).unwrap_or(NonZeroUsize::MIN);
@@ -127,6 +143,7 @@ impl MemoryPlan {
             write_buffer_bytes,
             log_tail_bytes,
             thumbnail_cache_bytes,
+            search_cache_bytes,
             buffer_bytes: budget / 2,
             open_requests: budget / 4 / REQUEST_BYTES,
             s3_connections: at_least_one(connections - connections / 4),
@@ -211,7 +228,9 @@ mod tests {
         config.storage.more_data_dirs = vec!["b".into(), "c".into(), "d".into()];
         for limit in [384 * MIB, 512 * MIB, 2048 * MIB, 65_536 * MIB] {
             let plan = MemoryPlan::divide(&config, limit, u64::MAX);
-            let caches = plan.block_cache_bytes + plan.write_buffer_bytes + plan.thumbnail_cache_bytes;
+            let caches =
+                plan.block_cache_bytes + plan.write_buffer_bytes + plan.thumbnail_cache_bytes + plan.search_cache_bytes;
+            assert!(plan.search_cache_bytes > 0 && plan.index_commit_bytes() <= plan.buffer_bytes, "{plan:?}");
             let connections = (plan.s3_connections.get() + plan.web_connections.get()) as u64;
             let budget = plan.buffer_bytes + plan.open_requests * REQUEST_BYTES + connections * CONNECTION_BYTES;
             assert!(FIXED_BYTES + caches + 4 * plan.log_tail_bytes + budget <= limit, "{plan:?}");

@@ -29,6 +29,7 @@ mod late_disks;
 mod local_node;
 mod master_key;
 mod member;
+mod memory_release;
 mod mounts;
 mod options;
 mod peers;
@@ -256,8 +257,11 @@ impl Node {
         early.web.spawn_vital("web listener", |stop| web.run(front, stop));
         let limited = (shares.clone(), roster.clone());
         early.web.spawn("rate limits", limited, |(shares, roster), stop| follow_rate_limits(shares, roster, stop));
+        memory_release::spawn_job(&early.web, &plan);
 
-        let (memory, drive, key) = (SharedMemory::new(&config, &plan), options::drive(&config, &plan), OnceLock::new());
+        let memory = SharedMemory::new(&config, &plan);
+        let drive = options::drive(&config, &plan, shares.clone());
+        let key = OnceLock::new();
         let healing = Arc::default();
         let parts = HostParts {
             config,
@@ -418,6 +422,11 @@ impl Node {
     /// Returns a token that is cancelled when the process should start again, because a disk is going on alone.
     pub fn restart(&self) -> CancellationToken {
         self.system.restart()
+    }
+
+    /// Returns the cluster as a disk that serves requests sees it, if there is such a disk.
+    pub fn cluster(&self) -> Option<onggi_cluster::Cluster> {
+        self.host.roster().serving().map(|node| node.cluster.clone())
     }
 
     /// Returns the socket of the S3 listener, for the process that takes the place of this one.

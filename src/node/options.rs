@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use onggi_base::admission::Shares;
 use onggi_base::config::Config;
 use onggi_base::config::cluster::ClusterConfig;
 use onggi_base::config::setting::ByteSize;
@@ -39,10 +40,9 @@ use onggi_storage_engine::rocks::BlockCache;
 
 /// With two, one slow file does not hold up all other drives.
 const SEARCH_JOBS: NonZeroUsize = NonZeroUsize::MIN.saturating_add(1);
-const SEARCH_CACHE_BYTES_MAX: u64 = 128 << 20;
 
 /// The disks of a process share the result, so that its limits hold for the machine.
-pub fn drive(config: &Config, plan: &MemoryPlan) -> DriveOptions {
+pub fn drive(config: &Config, plan: &MemoryPlan, shares: Arc<Shares>) -> DriveOptions {
     let drive = &config.drive;
     let (count, job_bytes) = plan.thumbnail_jobs(drive.thumbnail_jobs.unwrap_or(SEARCH_JOBS));
     let slots = Slots::new(count, job_bytes);
@@ -52,8 +52,15 @@ pub fn drive(config: &Config, plan: &MemoryPlan) -> DriveOptions {
     let budget = DiskBudget { bytes_max: drive.thumbnail_disk_bytes.0, free_bytes_min };
     let on_disk = OnDisk::new(config.node.data_dir.join("thumbnails"), budget);
     let thumbnails = thumbnails.map(|thumbnails| thumbnails.and_on_disk(on_disk));
-    let (data_dirs, cache_bytes) = (config.data_dirs(), SEARCH_CACHE_BYTES_MAX.min(plan.limit_bytes / 32));
-    let search = SearchOptions { data_dirs, free_bytes_min, cache_bytes, jobs: SEARCH_JOBS.min(count), slots };
+    let search = SearchOptions {
+        data_dirs: config.data_dirs(),
+        free_bytes_min,
+        cache_bytes: plan.search_cache_bytes,
+        commit_bytes: plan.index_commit_bytes(),
+        shares,
+        jobs: SEARCH_JOBS.min(count),
+        slots,
+    };
     DriveOptions {
         thumbnails,
         contents: drive.search_contents.then(|| ContentSearch::new(search)),

@@ -22,8 +22,10 @@ use crate::words::Query;
 
 /// Rises when the same file gets other terms, or the schema changes, so that all indexes are built again.
 const EDITION: u32 = 1;
-const WRITER_BYTES: usize = 32 << 20;
-/// Limits the time and the memory of a merge, for which all other commits wait.
+/// Tantivy refuses a writer with less than 15 MB.
+const WRITER_BYTES_MIN: u64 = 16 << 20;
+const WRITER_BYTES_MAX: u64 = 32 << 20;
+/// Limits the time of a merge, for which all other commits wait.
 const MERGED_BYTES_MAX: u64 = 64 << 20;
 const MERGED_SEGMENTS_MIN: usize = 4;
 /// What an open segment takes besides its dictionary.
@@ -52,10 +54,23 @@ pub struct Found {
 /// For each entry its new document with its [terms](crate::words::terms), or `None` to remove it.
 pub type Changes = BTreeMap<u64, Option<(Document, String)>>;
 
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    /// Memory for term dictionaries.
+    pub cache_bytes: u64,
+    /// Memory for one commit with its merges.
+    pub commit_bytes: u64,
+    /// Nothing is written while the disk has less space than this.
+    pub free_bytes_min: u64,
+}
+
 /// The indexes of a machine.
 pub struct Indexes {
     folder: PathBuf,
     free_bytes_min: u64,
+    writer_bytes: usize,
+    /// A merge holds the term dictionaries of its segments in memory.
+    merged_bytes_max: u64,
     segments: Cache<SegmentKey, (SegmentReader, u64), ByBytes>,
     writing: Mutex<()>,
 }
@@ -73,12 +88,19 @@ impl Weighter<SegmentKey, (SegmentReader, u64)> for ByBytes {
 }
 
 impl Indexes {
-    /// The folder is made at the first commit, if its parent exists. Nothing is written while the disk has less space
-    /// than `free_bytes_min`.
-    pub fn new(folder: PathBuf, cache_bytes: u64, free_bytes_min: u64) -> Self {
-        // With so few items the cache has one shard, so that one large dictionary may take most of it.
-        let segments = Cache::with_weighter(32, cache_bytes, ByBytes);
-        Self { folder, free_bytes_min, segments, writing: Mutex::new(()) }
+    /// The folder is made at the first commit, if its parent exists.
+    pub fn new(folder: PathBuf, limits: Limits) -> Self {
+        // The other half is for the changes, and for the tables of the segment that is written.
+        let half = limits.commit_bytes / 2;
+        Self {
+            folder,
+            free_bytes_min: limits.free_bytes_min,
+            writer_bytes: half.clamp(WRITER_BYTES_MIN, WRITER_BYTES_MAX) as usize,
+            merged_bytes_max: half.min(MERGED_BYTES_MAX),
+            // With so few items the cache has one shard, so that one large dictionary may take most of it.
+            segments: Cache::with_weighter(32, limits.cache_bytes, ByBytes),
+            writing: Mutex::new(()),
+        }
     }
 
     pub fn of(self: &Arc<Self>, drive: u64, key: &[u8; 32]) -> Index {
@@ -209,7 +231,8 @@ impl Index {
         if index.load_metas()?.payload.as_deref() != before {
             return Ok(false);
         }
-        let options = IndexWriterOptions::builder().memory_budget_per_thread(WRITER_BYTES).num_merge_threads(1).build();
+        let options =
+            IndexWriterOptions::builder().memory_budget_per_thread(self.all.writer_bytes).num_merge_threads(1).build();
         let mut writer: IndexWriter = index.writer_with_options(options)?;
         writer.set_merge_policy(Box::new(NoMergePolicy));
         let schema = index.schema();
@@ -247,7 +270,8 @@ impl Index {
         let worn = segments.iter().position(|(_, _, is_worn)| *is_worn);
         let (mut chosen, mut smaller_bytes) = (worn.map(|at| &segments[at..=at]), 0_u64);
         for (at, (bytes, ..)) in segments.iter().enumerate() {
-            if at + 1 >= MERGED_SEGMENTS_MIN && *bytes <= smaller_bytes && smaller_bytes + bytes <= MERGED_BYTES_MAX {
+            let fits = smaller_bytes + bytes <= self.all.merged_bytes_max;
+            if at + 1 >= MERGED_SEGMENTS_MIN && *bytes <= smaller_bytes && fits {
                 chosen = Some(&segments[..=at]);
             }
             smaller_bytes += bytes;

@@ -18,6 +18,7 @@ mod http;
 mod http2;
 mod majority;
 mod membership;
+mod memory;
 mod metrics;
 #[path = "../support/node.rs"]
 mod node;

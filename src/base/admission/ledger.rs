@@ -27,6 +27,8 @@ pub enum Party {
     User(UserId),
     /// All who use the share links or public buckets of this user. They are one party, so that a crowd starves nobody.
     Visitors(UserId),
+    /// Work that no request waits for, such as indexing.
+    Background,
 }
 
 #[derive(Debug)]

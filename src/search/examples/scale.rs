@@ -6,7 +6,7 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use onggi_search::index::{Changes, Document, Indexes};
+use onggi_search::index::{Changes, Document, Indexes, Limits};
 use onggi_search::words::{Query, terms};
 
 const VOCABULARY: usize = 500_000;
@@ -50,7 +50,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let (folder, mut random) = (tempfile::tempdir()?, Random(1));
     let [western, korean] =
         [false, true].map(|is_korean| (0..VOCABULARY).map(|rank| random.word(rank, is_korean)).collect::<Vec<_>>());
-    let open = || Arc::new(Indexes::new(folder.path().join("search"), 128 << 20, 0)).of(1, &[7; 32]);
+    let limits = Limits { cache_bytes: 128 << 20, commit_bytes: 128 << 20, free_bytes_min: 0 };
+    let open = || Arc::new(Indexes::new(folder.path().join("search"), limits)).of(1, &[7; 32]);
 
     let (index, begun) = (open(), Instant::now());
     let (mut changes, mut text_bytes, mut slowest) = (Changes::new(), 0, Duration::ZERO);

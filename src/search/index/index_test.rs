@@ -2,12 +2,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::index::{Changes, Document, Index, Indexes};
+use crate::index::{Changes, Document, Index, Indexes, Limits};
 use crate::words::{Query, terms};
 
 /// Each call is like a new start of the process.
 fn open(folder: &Path, key: u8) -> Index {
-    Arc::new(Indexes::new(folder.join("search"), 8 << 20, 0)).of(7, &[key; 32])
+    let limits = Limits { cache_bytes: 8 << 20, commit_bytes: 32 << 20, free_bytes_min: 0 };
+    Arc::new(Indexes::new(folder.join("search"), limits)).of(7, &[key; 32])
 }
 
 fn put(index: &Index, entry: u64, text: Option<&str>) {

@@ -16,9 +16,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, join_all, join3};
+use onggi_base::admission::Shares;
 use onggi_cluster::ErrorKind;
 use onggi_cluster::id::UserId;
-use onggi_search::index::Index;
+use onggi_search::index::{Index, Limits};
 use onggi_storage_engine::env::spawn_blocking;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
@@ -43,6 +44,10 @@ pub struct SearchOptions {
     pub free_bytes_min: u64,
     /// For term dictionaries and extracted texts.
     pub cache_bytes: u64,
+    /// What a commit to an index may take, with its merges.
+    pub commit_bytes: u64,
+    /// The indexer takes its memory from the buffers of requests.
+    pub shares: Arc<Shares>,
     /// Drives that are indexed at once.
     pub jobs: NonZeroUsize,
     /// Shared with thumbnails.
@@ -57,6 +62,8 @@ struct Shared {
     disks: Disks,
     extractor: Extractor,
     jobs: usize,
+    commit_bytes: u64,
+    shares: Arc<Shares>,
     schedule: Mutex<Schedule>,
     has_work: Notify,
     /// Each disk of the machine has a task for indexing, because any of them may leave. One at a time does it.
@@ -70,11 +77,14 @@ struct Shared {
 
 impl ContentSearch {
     pub fn new(options: SearchOptions) -> Self {
-        let SearchOptions { data_dirs, free_bytes_min, cache_bytes, jobs, slots } = options;
+        let SearchOptions { data_dirs, free_bytes_min, cache_bytes, commit_bytes, shares, jobs, slots } = options;
+        let limits = Limits { cache_bytes: cache_bytes / 4 * 3, commit_bytes, free_bytes_min };
         Self(Arc::new(Shared {
-            disks: Disks::new(data_dirs, cache_bytes / 4 * 3, free_bytes_min),
+            disks: Disks::new(data_dirs, limits),
             extractor: Extractor::new(slots.job_bytes, cache_bytes / 4),
             jobs: jobs.get(),
+            commit_bytes,
+            shares,
             schedule: Mutex::default(),
             has_work: Notify::new(),
             running: tokio::sync::Mutex::default(),

@@ -6,6 +6,9 @@ use std::sync::Arc;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
+/// What a process is charged from the buffers, with its input. Few take more, and none more than its limit.
+const CHARGED_BYTES_MAX: u64 = 128 << 20;
+
 /// One for all disks of a process. Cheap to clone.
 #[derive(Clone)]
 pub struct Slots {
@@ -26,6 +29,11 @@ impl Slots {
     pub fn new(count: NonZeroUsize, job_bytes: u64) -> Self {
         let for_indexing = Arc::new(Semaphore::new((count.get() - 1).max(1)));
         Self { count, job_bytes, free: Arc::new(Semaphore::new(count.get())), for_indexing }
+    }
+
+    /// Returns what one process takes from the buffers.
+    pub(super) fn charged_bytes(&self) -> u64 {
+        self.job_bytes.min(CHARGED_BYTES_MAX)
     }
 
     pub(super) async fn for_request(&self) -> Slot<'_> {

@@ -44,8 +44,6 @@ pub const EDITION: u32 = 2;
 const SOURCE_BYTES_MAX: u64 = 128 << 20;
 /// Of a video only the beginning is read, and the end, where many have their index.
 const VIDEO_END_BYTES: u64 = 16 << 20;
-/// What a process is charged from the buffers, with its input. Few take more, and none more than its limit.
-const CHARGED_BYTES_MAX: u64 = 128 << 20;
 const HEIF_EDGE_MIN: u32 = 1440;
 /// Requests that wait or are at work, for the files of one owner and of all.
 const WAITING_OF_OWNER_MAX: usize = 32;
@@ -186,7 +184,7 @@ impl Thumbnails {
         let making = async {
             let _of_owner = of_owner.acquire().await;
             // Before the turn, so that an owner who waits for memory holds up no other.
-            let _memory = ticket::reserve(job_bytes.min(CHARGED_BYTES_MAX)).await.map_err(|_| ThumbnailError::Busy)?;
+            let _memory = ticket::reserve(self.shared.slots.charged_bytes()).await.map_err(|_| ThumbnailError::Busy)?;
             let _turn = self.shared.slots.for_request().await;
             let input = copy_in_memory(drive, file, source).await?;
             if source == Source::Heif {

@@ -1,4 +1,5 @@
-//! Waits: how long a request waits for buffers, since when it waits for its client, and how it is ended then.
+//! Waits: how requests and background work wait for buffers, since when a request waits for its client, and how it is
+//! ended then.
 //! Does not own: which request is ended (`stalls`).
 
 use std::sync::atomic::Ordering;
@@ -8,10 +9,10 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
-use crate::admission::Overload;
 use crate::admission::ledger::{Charge, Ledger, Party};
 use crate::admission::stalls::{self, SEARCH_INTERVAL};
-use crate::admission::ticket::{RequestSlot, Ticket};
+use crate::admission::ticket::{RequestSlot, Reservation, Ticket};
+use crate::admission::{Overload, Shares};
 
 /// The SDKs give up after a minute.
 const BUFFERS_WAIT_MAX: Duration = Duration::from_secs(50);
@@ -19,6 +20,8 @@ const BUFFERS_WAIT_MAX: Duration = Duration::from_secs(50);
 const BLOCKING_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Buffers often come free by themselves, so nothing is taken back before this wait.
 const TAKE_BACK_AFTER: Duration = Duration::from_secs(1);
+/// How often background work asks again for buffers.
+const BACKGROUND_RETRY: Duration = Duration::from_millis(250);
 
 /// The reader of the request's body.
 pub(super) enum Reader {
@@ -143,5 +146,48 @@ impl RequestSlot {
     /// Notes whether the response waits for its connection, and not for the store or a rate limit.
     pub fn set_sending(&self, is_sending: bool) {
         self.0.is_sending.store(is_sending, Ordering::Relaxed);
+    }
+}
+
+impl Shares {
+    /// Waits until background work may take so much of the buffers. It does not queue, because requests would have to wait
+    /// behind it. The caller must hold no other reservation.
+    pub async fn reserve_in_background(&self, bytes: u64) -> Reservation {
+        loop {
+            if let Some(mut charge) = self.buffers.take(Party::Background, bytes, Duration::ZERO).await {
+                charge.grow(bytes - charge.amount());
+                return Reservation { _charge: Some(charge) };
+            }
+            tokio::time::sleep(BACKGROUND_RETRY).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use onggi_cluster::id::UserId;
+
+    use super::*;
+    use crate::config::Config;
+    use crate::config::setting::ByteSize;
+    use crate::memory::MemoryPlan;
+
+    #[tokio::test(start_paused = true)]
+    async fn background_work_takes_buffers_and_waits_for_them_behind_requests() {
+        let mut config = Config::default();
+        config.node.memory_bytes = Some(ByteSize::mib(512));
+        let shares = Shares::new(&MemoryPlan::of_process(&config));
+        let upload = async |user, mib: u64| {
+            shares.buffers.take(Party::User(UserId(user)), mib << 20, Duration::ZERO).await.unwrap()
+        };
+        let held = [upload(1, 50).await, upload(2, 50).await];
+        let mut reserving = Box::pin(shares.reserve_in_background(32 << 20));
+        assert!(timeout(Duration::from_secs(10), &mut reserving).await.is_err());
+        drop(upload(1, 1).await);
+        drop(held);
+        let reservation = reserving.await;
+        assert_eq!(shares.in_use().buffer_bytes, 32 << 20);
+        drop(reservation);
+        assert_eq!(shares.in_use().buffer_bytes, 0);
     }
 }

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use onggi_search::index::Indexes;
+use onggi_search::index::{Indexes, Limits};
 use tokio::sync::{Semaphore, watch};
 
 use crate::drive::contents::READS_MAX;
@@ -30,10 +30,10 @@ pub(super) struct InUse<'a> {
 }
 
 impl Disks {
-    pub(super) fn new(data_dirs: Vec<PathBuf>, cache_bytes: u64, free_bytes_min: u64) -> Self {
+    pub(super) fn new(data_dirs: Vec<PathBuf>, limits: Limits) -> Self {
         let disk = |given: PathBuf| {
             let data_dir = std::path::absolute(&given).unwrap_or(given);
-            let indexes = Arc::new(Indexes::new(data_dir.join("search"), cache_bytes, free_bytes_min));
+            let indexes = Arc::new(Indexes::new(data_dir.join("search"), limits));
             Arc::new(Disk { data_dir, indexes, lookups: Arc::new(Semaphore::new(READS_MAX)) })
         };
         let nodes = watch::Sender::new(vec![0; data_dirs.len()]);
@@ -77,7 +77,10 @@ mod tests {
 
     #[test]
     fn the_indexes_are_on_the_first_disk_in_use() {
-        let disks = Disks::new(["/a", "/b", "/c"].map(PathBuf::from).to_vec(), 1 << 20, 0);
+        let disks = Disks::new(
+            ["/a", "/b", "/c"].map(PathBuf::from).to_vec(),
+            Limits { cache_bytes: 1 << 20, commit_bytes: 0, free_bytes_min: 0 },
+        );
         let [_c, a, _b] = ["/c", "/a", "/b"].map(|name| disks.begin_use(Path::new(name)).unwrap());
         assert_eq!((disks.current().data_dir.to_str(), disks.others().len()), (Some("/a"), 2));
         let changes = disks.changes();

@@ -13,7 +13,7 @@ use onggi_cluster::metadata::tree::query::{ChangesAfter, TreeEvent};
 use onggi_cluster::metadata::view::MetadataView;
 use onggi_cluster::metadata::{account, tree};
 use onggi_search::index::{Changes, Document, Index};
-use onggi_search::words;
+use onggi_search::{TEXT_BYTES_MAX, words};
 use tokio::time::{Instant, timeout};
 
 use crate::drive::DriveService;
@@ -27,6 +27,8 @@ use crate::{BoxError, Result, Services};
 /// A turn begins no other file after this time, or with this many bytes of terms.
 const TURN_TIME: Duration = Duration::from_secs(1);
 const TURN_BYTES: usize = 8 << 20;
+/// A text is in memory as bytes, as characters, and as a set of its terms.
+const TERMS_MEMORY_FACTOR: u64 = 10;
 const FILE_TIME_MAX: Duration = Duration::from_secs(60);
 const RETRY_AFTER: Duration = Duration::from_secs(30);
 /// Between two sweeps of a drive, each of which looks up all its documents.
@@ -104,7 +106,12 @@ impl ContentSearch {
             return Ok(next);
         }
         let (cursor, index, changes) = (serde_json::to_string(&turn.progress)?, turn.index, turn.changes);
-        let is_committed = blocking(move || index.commit(before.as_deref(), &changes, &cursor)).await??;
+        let memory = self.0.shares.reserve_in_background(self.0.commit_bytes).await;
+        let commit = move || {
+            let _memory = memory;
+            index.commit(before.as_deref(), &changes, &cursor)
+        };
+        let is_committed = blocking(commit).await??;
         // Not at once: a damaged index that cannot be removed refuses every commit.
         Ok(if is_committed { next } else { Next::At(Instant::now() + RETRY_AFTER) })
     }
@@ -207,8 +214,14 @@ impl Turn<'_> {
             self.changes.insert(entry, None);
             return Ok(());
         };
+        let shared = &self.search.0;
+        let memory_bytes = match source.format {
+            Format::Plain => TERMS_MEMORY_FACTOR * source.file.revision.bytes.min(TEXT_BYTES_MAX as u64),
+            Format::Office | Format::Pdf => shared.slots.charged_bytes(),
+        };
+        // Before the slot, like a thumbnail, so that no holder of a slot waits for memory.
+        let _memory = shared.shares.reserve_in_background(memory_bytes).await;
         let text = {
-            let shared = &self.search.0;
             let _slot = if source.format == Format::Plain { None } else { Some(shared.slots.for_indexing().await) };
             timeout(FILE_TIME_MAX, shared.extractor.text(self.drive, &source)).await
         };

@@ -33,6 +33,8 @@ const LOOKUP_TIME_MAX: Duration = Duration::from_secs(10);
 const CONTEXT_TIME_MAX: Duration = Duration::from_secs(2);
 /// What reading them is charged from the buffers.
 const CONTEXT_BYTES: u64 = 8 << 20;
+/// What a lookup is charged from the buffers, for a term dictionary that is not in the cache.
+const LOOKUP_BYTES: u64 = 16 << 20;
 /// Candidates that are checked, and entries that are listed, in one read.
 const CHECKED_AT_ONCE: usize = 200;
 const LISTED_AT_ONCE: usize = 1000;
@@ -122,7 +124,9 @@ impl ContentSearch {
                 for (owner, _) in drives {
                     lookups.push(self.candidates(services, *owner, query, wanted.after));
                 }
+                let memory = ticket::reserve(LOOKUP_BYTES).await.map_err(Error::from)?;
                 let found = try_join_all(lookups).await?;
+                drop(memory);
                 let mut searched = Vec::new();
                 for ((owner, scopes), found) in drives.iter().zip(&found) {
                     let done_seq = found.cursor.as_deref().and_then(Progress::parse).map_or(0, |it| it.done_seq());

@@ -1,0 +1,38 @@
+//! The process returns the memory of a burst to the system.
+
+use futures::future::join_all;
+use http::{Method, StatusCode};
+
+use crate::http::s3;
+use crate::node::Node;
+use crate::until::until;
+
+const CLIENTS: usize = 24;
+/// What may stay: caches, write buffers, and the stacks of threads.
+const KEPT_MIB_MAX: usize = 40;
+
+/// Without the pages of the program itself.
+fn anonymous_mib(node: &Node) -> usize {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.id())).unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
+    line.split_whitespace().next().unwrap().parse::<usize>().unwrap() >> 10
+}
+
+#[tokio::test]
+async fn memory_returns_after_a_burst_of_uploads_and_downloads() {
+    let node = Node::start(&["--set", "memory_bytes=1GiB"]);
+    assert_eq!(s3(&node, Method::PUT, "/bucket", b"").await.status(), StatusCode::OK);
+    let before = anonymous_mib(&node);
+    let body = vec![7; 6 << 20];
+    let paths: Vec<String> = (0..CLIENTS).map(|number| format!("/bucket/{number}")).collect();
+    let uploads = join_all(paths.iter().map(|path| s3(&node, Method::PUT, path, &body))).await;
+    assert!(uploads.iter().all(|upload| upload.status() == StatusCode::OK));
+    let download_all = async || {
+        let downloads = join_all(paths.iter().map(|path| s3(&node, Method::GET, path, b""))).await;
+        assert!(downloads.iter().all(|download| *download.body() == body));
+    };
+    download_all().await;
+    until("the memory has returned", async || anonymous_mib(&node) <= before + KEPT_MIB_MAX).await;
+    // The buffers that were released work again.
+    download_all().await;
+}
