@@ -144,3 +144,24 @@ async fn what_scrub_finds_is_repaired() {
     assert_eq!(node.stored(layout.blob).await, body);
     assert_eq!(node.engine.chunk_store().damaged(), []);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_blob_whose_repair_was_ended_by_a_panic_is_repaired_after_the_restart() {
+    let nodes = TestNodes::start(3, 3).await;
+    let (layout, body) = stored_on_two(&nodes).await;
+    let node = nodes.node(3);
+    node.name(layout.blob);
+    let queue = &node.data.queues().repairs;
+    queue.add_missing(layout);
+    assert_eq!(queue.take_due(1).len(), 1);
+
+    let stop = tokio_util::sync::CancellationToken::new();
+    let restarted = tokio::spawn(node.data.repairer().clone().run(stop.clone()));
+    until("a pass is asked for", async || queue.take_overflow()).await;
+    queue.add_referenced([layout]);
+    nodes.pass_time(DELAY);
+    until("it is fetched", async || node.data.replication_status().repair.queued == 0).await;
+    assert_eq!(node.stored(layout.blob).await, body);
+    stop.cancel();
+    restarted.await.expect("ends");
+}

@@ -232,3 +232,18 @@ async fn the_background_work_does_all_of_it() {
     stop.cancel();
     work.await.expect("ends");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_group_whose_pass_was_ended_by_a_panic_gets_another_after_the_restart() {
+    let nodes = TestNodes::start(3, 2).await;
+    three_objects(&nodes).await;
+    nodes.set_replicas(&[1, 2], &[3]);
+    let passes = nodes.node(3).data.passes();
+    assert_eq!(passes.parts.schedule.take(&[GROUP], tokio::time::Instant::now()), Some(GROUP));
+
+    let stop = CancellationToken::new();
+    let restarted = tokio::spawn(passes.clone().run(stop.clone()));
+    until("it is filled", async || passes.backfill(GROUP, 1, 1).complete).await;
+    stop.cancel();
+    restarted.await.expect("ends");
+}
