@@ -61,7 +61,7 @@ const UNSUPERVISED_TASKS: &[(&str, usize)] = &[
     ("src/drive/compat/webdav/chunks.rs", 1),
     ("src/gateway/listener.rs", 1),
     ("src/gateway/unread_body.rs", 1),
-    ("src/ldap/connection.rs", 1),
+    ("src/ldap/transport.rs", 1),
     ("src/minio/takeover.rs", 1),
     ("src/minio/takeover/offer.rs", 1),
     ("src/node/closing.rs", 1),
