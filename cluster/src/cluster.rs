@@ -25,7 +25,7 @@ use crate::id::{GroupId, NodeId};
 use crate::jobs::lifecycle::{LifecycleJob, LifecycleStatus};
 use crate::membership::Membership;
 use crate::metadata::membership::NodeState;
-use crate::peer::{AddressBook, Peers};
+use crate::peer::{AddressBook, Peers, Trouble};
 use crate::placement::mover::{GoneNodes, targets};
 use crate::placement::planner::{GroupView, NodeView};
 use crate::placement::{LoadReporter, Progress, Safety, SafetyOptions, Tolerance};
@@ -173,11 +173,6 @@ impl Cluster {
         self.inner.engine.log_store().state(GroupId::SYSTEM.0).is_ok_and(|state| state.promised.is_some())
     }
 
-    /// Returns why groups on this node have stopped.
-    pub fn failures_of_groups(&self) -> Vec<String> {
-        self.inner.groups.status().into_iter().filter_map(|group| group.failure).collect()
-    }
-
     /// Whether all groups that belong on this node are open, and have what it promised before it lost their logs.
     pub async fn has_caught_up(&self) -> bool {
         let placement = self.placement();
@@ -198,7 +193,7 @@ impl Cluster {
     }
 
     /// Returns why `node` does not answer: the error of the last attempt to call it.
-    pub fn trouble(&self, node: NodeId) -> Option<String> {
+    pub fn trouble(&self, node: NodeId) -> Option<Trouble> {
         self.inner.peers.trouble(node)
     }
 

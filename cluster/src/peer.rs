@@ -35,6 +35,7 @@ pub use dial::InvitedCall;
 pub use frame::{error_kind, error_number};
 pub use handler::{Class, Method};
 pub use handler::{Handler, Handlers, InPieces, Way};
+pub use health::Trouble;
 pub use limits::{LogThrottle, PeerLimits};
 pub use mesh::{Mesh, MeshOptions};
 pub use neighbours::Alone;
@@ -99,7 +100,7 @@ pub trait Transport: Send + Sync + 'static {
     }
 
     /// Returns why a node that is not up does not answer.
-    fn trouble(&self, _node: NodeId) -> Option<String> {
+    fn trouble(&self, _node: NodeId) -> Option<Trouble> {
         None
     }
 

@@ -3,10 +3,12 @@
 //! Owns: the reports of disks, the choice of replicas that take over, and their takeover. All of this runs on stopped
 //! nodes.
 
+mod divergence;
 mod lost_logs;
 mod plan;
 mod report;
 
+pub use divergence::have_diverged;
 pub(crate) use lost_logs::positions_handler;
 pub use lost_logs::{Obstacle, lost_logs};
 pub use plan::{Plan, PlanRefusal, Takeover, outdated, plan, plan_without_loss};

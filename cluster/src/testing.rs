@@ -93,9 +93,9 @@ impl TestEngine {
     }
 }
 
-/// Looks for the texts of RocksDB's lock and of the disk's.
+/// The lock of the disk is released after RocksDB's own.
 fn is_still_open(error: &onggi_storage_engine::error::Error) -> bool {
-    ["lock hold by current process", "another process uses"].iter().any(|text| error.to_string().contains(text))
+    error.fault() == Some(onggi_storage_engine::error::DiskFault::Locked)
 }
 
 pub async fn start(engine: &TestEngine) -> Cluster {

@@ -34,7 +34,7 @@ pub struct ServerArguments {
     /// Directory on a fast disk that takes only metadata and small objects; may be repeated
     #[arg(long, value_name = "DIR")]
     metadata_dir: Vec<String>,
-    /// Replace the lost disk in this directory with a new, empty one. Data that had no other copy is gone.
+    /// Replace the lost disk in this directory with a new, empty one. Writes that only the lost disk had are gone.
     #[arg(long, value_name = "DIR")]
     replace_drive: Vec<PathBuf>,
     /// Address of the S3 API [default: 127.0.0.1:9000]

@@ -11,6 +11,7 @@ use http::header::RETRY_AFTER;
 use onggi_base::admission::{Overload, WaitLimitExceeded};
 use onggi_base::observability::access;
 use onggi_cluster::metadata::outcome::Refusal;
+use onggi_services::accounts::AccountError;
 use onggi_services::drive::name::NameRule;
 use onggi_services::drive::shares::ShareError;
 use onggi_services::{Error, ErrorKind};
@@ -36,6 +37,8 @@ pub struct DriveError {
     pub fields: Map<String, Value>,
     /// When to retry, if that is known.
     pub retry_after: Option<Duration>,
+    /// The token was valid, and has expired.
+    pub is_expired_token: bool,
 }
 
 impl DriveError {
@@ -45,7 +48,7 @@ impl DriveError {
             StatusCode::TOO_MANY_REQUESTS => Some(UNDER_WAY_FOR),
             _ => None,
         };
-        Self { status, code, message: message.into(), fields: Map::new(), retry_after }
+        Self { status, code, message: message.into(), fields: Map::new(), retry_after, is_expired_token: false }
     }
 
     pub fn invalid(message: impl Into<String>) -> Self {
@@ -70,7 +73,8 @@ impl From<AuthError> for DriveError {
     fn from(error: AuthError) -> Self {
         error.log();
         let (status, code) = error.answer();
-        Self { retry_after: error.retry_after(), ..Self::new(status, code, error.message()) }
+        let is_expired_token = matches!(error.0, AccountError::ExpiredToken);
+        Self { retry_after: error.retry_after(), is_expired_token, ..Self::new(status, code, error.message()) }
     }
 }
 

@@ -24,7 +24,7 @@ pub async fn found_out(cluster: &Cluster, data_dir: &Path) -> Error {
     while since.elapsed() < REFUSED_FOR {
         sleep(LOOK_INTERVAL).await;
         let mut troubles = cluster.others().into_iter().filter_map(|(other, _)| cluster.trouble(other));
-        if !troubles.any(|why| why.contains("is already running")) {
+        if !troubles.any(|trouble| trouble.is_already_running) {
             since = Instant::now();
         }
     }
@@ -36,8 +36,8 @@ pub async fn found_out(cluster: &Cluster, data_dir: &Path) -> Error {
 
 fn refusal(data_dir: &Path) -> String {
     format!(
-        "{} is a copy: its node was already running elsewhere. Empty it, and join as a new node. If it is the original, \
-         stop the other one for good, and remove {}",
+        "{} is a copy: its node was already running elsewhere. Empty it, which loses any write that only it has, and \
+         join as a new node. If it is the original, stop the other one for good, and remove {}",
         data_dir.display(),
         mark(data_dir).display()
     )

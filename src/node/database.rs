@@ -12,7 +12,7 @@ use onggi_cluster::id::NodeId;
 use onggi_cluster::peer::{AddressBook, LocalNodes, Mesh, Neighbours, PeerLimits, Peers};
 use onggi_cluster::recovery::lost_logs;
 use onggi_storage_engine::env::{Environment, spawn_blocking};
-use onggi_storage_engine::error::{ErrorKind, names_damaged_database};
+use onggi_storage_engine::error::{DiskFault, ErrorKind};
 use onggi_storage_engine::jobs::Jobs;
 use onggi_storage_engine::log_store::LostLog;
 use onggi_storage_engine::{EngineOptions, StorageEngine, disk, rocks};
@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::identity::{PeerFiles, identity_of};
 use crate::peers;
+use crate::roster::idle;
 
 /// Requests in progress and pinned views keep a stopped node's database open.
 const RELEASE_WAIT_MAX: Duration = Duration::from_secs(45);
@@ -35,7 +36,7 @@ pub async fn is_released(data_dir: &Path) -> bool {
         let data_dir = data_dir.to_owned();
         match spawn_blocking(move || disk::lock(&data_dir).map(drop)).await {
             Ok(Err(error)) if error.kind == ErrorKind::Exhausted => end = Instant::now() + RELEASE_WAIT_MAX,
-            Ok(Err(error)) if error.to_string().contains("another process") => {}
+            Ok(Err(error)) if error.fault() == Some(DiskFault::Locked) => {}
             // Other errors are met again by what comes next.
             _ => return true,
         }
@@ -83,7 +84,7 @@ pub async fn replace(options: EngineOptions, nodes: &LocalNodes) -> Result<()> {
 pub async fn replace_at_start(options: EngineOptions, error: anyhow::Error) -> Result<()> {
     let data_dir = &options.data_dir;
     let has_others = PeerFiles::new(data_dir).nodes().is_ok_and(|nodes| nodes.len() > 1);
-    let is_damaged = names_damaged_database(&format!("{error:#}"));
+    let is_damaged = idle::fault_of(&error) == Some(DiskFault::DamagedDatabase);
     if !is_damaged || !has_others || check_not_only_voter(data_dir).is_err() || !is_released(data_dir).await {
         return Err(error);
     }

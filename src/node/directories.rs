@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::identity::PeerFiles;
 use crate::mounts::Mounts;
+use crate::roster::idle::Idle;
 use crate::spare_copies;
 
 #[derive(Debug, Default, PartialEq)]
@@ -26,7 +27,7 @@ pub struct Directories {
     /// one.
     pub new: Vec<PathBuf>,
     /// Directories that could not be read, and why. Never all of them.
-    pub failed: Vec<(PathBuf, String)>,
+    pub failed: Vec<(PathBuf, Idle)>,
     /// Those of `failed` that are empty, and the nodes that they had. The cluster may have removed these since.
     pub emptied: Vec<(PathBuf, NodeId)>,
     /// The host that the members belong to. `None` if there are no members.
@@ -54,30 +55,39 @@ enum Kind {
     Empty,
 }
 
-/// Classifies the directories in `given`. `replaced` are directories whose disk is lost; what they contain is new.
+/// Classifies the directories in `given`. `replaced` are directories whose disk is lost; what they contain is new. A lost
+/// disk may also be named by its last directory, if that is not given any more.
 pub fn classify(given: &[PathBuf], replaced: &[PathBuf]) -> Result<Directories> {
     let (all, replaced) = (absolute(given)?, absolute(replaced)?);
     refuse_duplicates(&all)?;
     let mut found = Directories::default();
     let mut members: Vec<(PathBuf, Member)> = Vec::new();
     let mut others = Vec::new();
-    for path in all {
+    for path in all.iter().cloned() {
         match inspect(&path) {
             Ok(Kind::Member(member)) => members.push((path, member)),
             Ok(kind) => others.push((path, kind)),
-            Err(error) => found.failed.push((path, format!("{error:#}"))),
+            Err(error) => found.failed.push((path, Idle::from(&error))),
         }
     }
     refuse_mixed_clusters(&members)?;
     let vacant = others.iter().map(|(path, _)| path).chain(found.failed.iter().map(|(path, _)| path));
-    let known = locate(&members, vacant.map(|path| path.display().to_string()).collect());
-    let cluster = members.first().map(|(_, member)| member.cluster);
     found.declared_lost = members.iter().flat_map(|(_, member)| &member.declared_lost).copied().map(NodeId).collect();
+    let known = locate(&members, vacant.cloned().collect(), &replaced, &found.declared_lost);
+    let cluster = members.first().map(|(_, member)| member.cluster);
+    for path in replaced.iter().filter(|path| !all.contains(path)) {
+        match known.get(path) {
+            Some(disk) => drop(found.declared_lost.insert(NodeId(disk.node))),
+            None => {
+                tracing::warn!(disk = %path.display(), "`--replace-drive` names no disk of this host, and has no effect")
+            }
+        }
+    }
     for (path, kind) in others {
-        match known.get(&path.display().to_string()) {
+        match known.get(&path) {
             Some(disk) if replaced.contains(&path) => drop(found.declared_lost.insert(NodeId(disk.node))),
             Some(disk) => {
-                found.failed.push((path.clone(), missing(&path, disk)));
+                found.failed.push((path.clone(), Idle::new(missing(&path, disk))));
                 if matches!(kind, Kind::Empty) {
                     found.emptied.push((path, NodeId(disk.node)));
                 }
@@ -98,9 +108,9 @@ pub fn classify(given: &[PathBuf], replaced: &[PathBuf]) -> Result<Directories> 
         }
     }
     if members.is_empty()
-        && let Some((path, why)) = found.failed.first()
+        && let Some((path, idle)) = found.failed.first()
     {
-        bail!("{}: {why}", path.display());
+        bail!("{}: {}", path.display(), idle.why);
     }
     warn_of_former_disks(&members);
     found.host = members.first().map(|(_, member)| member.host);
@@ -127,7 +137,7 @@ impl Directories {
                 path.display()
             );
             ensure!(!self.members.is_empty(), "{}: {why}", path.display());
-            self.failed.push((path, why));
+            self.failed.push((path, Idle::new(why)));
         }
         Ok(())
     }
@@ -150,22 +160,48 @@ impl Directories {
     }
 }
 
-/// Returns the disks of the host by their directories. Where paths have shifted, so that a disk which is there has taken
-/// the directory of a missing one, the missing one gets one of the directories in `vacant`, which have no member.
-fn locate(members: &[(PathBuf, Member)], vacant: Vec<String>) -> BTreeMap<String, KnownDisk> {
+/// Returns the disks of the host by their directories. A disk that is there is known by its identity. A missing one is
+/// expected in one of the directories in `vacant`, which have no member: in its own if that is still given, and in another
+/// one if disks have changed places or the operator has named that one in `replaced`. Otherwise it keeps its last directory.
+fn locate(
+    members: &[(PathBuf, Member)],
+    mut vacant: Vec<PathBuf>,
+    replaced: &[PathBuf],
+    declared_lost: &BTreeSet<NodeId>,
+) -> BTreeMap<PathBuf, KnownDisk> {
     let listed = members.iter().flat_map(|(_, member)| &member.known);
-    let before: BTreeMap<String, KnownDisk> = listed.map(|disk| (disk.path.clone(), disk.clone())).collect();
+    let before: BTreeMap<PathBuf, &KnownDisk> = listed.map(|disk| (PathBuf::from(&disk.path), disk)).collect();
     let mut now = BTreeMap::new();
+    let mut have_moved = false;
     for (path, member) in members.iter().filter(|(_, member)| before.values().any(|disk| disk.node == member.node.0)) {
-        now.insert(path.display().to_string(), KnownDisk::new(member.node, member.disk, path));
+        have_moved |= before.get(path).is_none_or(|disk| disk.node != member.node.0);
+        now.insert(path.clone(), KnownDisk::new(member.node, member.disk, path));
     }
-    let missing = before.values().filter(|disk| members.iter().all(|(_, member)| member.node.0 != disk.node));
-    let (displaced, in_place): (Vec<_>, Vec<_>) = missing.cloned().partition(|disk| now.contains_key(&disk.path));
-    now.extend(in_place.into_iter().map(|disk| (disk.path.clone(), disk)));
-    let mut vacant: Vec<String> = vacant.into_iter().filter(|path| !now.contains_key(path)).collect();
-    // Those that a disk has left come first, because the others may be new disks.
-    vacant.sort_by_key(|path| !before.contains_key(path));
-    now.extend(vacant.into_iter().zip(displaced).map(|(path, disk)| (path.clone(), KnownDisk { path, ..disk })));
+    // A disk that was away during a move lists the others at their former directories.
+    let mut missing: Vec<(&PathBuf, &KnownDisk)> = before.iter().map(|(path, disk)| (path, *disk)).collect();
+    missing.retain(|(_, disk)| members.iter().all(|(_, member)| member.node.0 != disk.node));
+    missing.sort_by_key(|(path, disk)| (disk.node, !vacant.contains(path)));
+    missing.dedup_by_key(|(_, disk)| disk.node);
+
+    let stays = |(path, disk): &(&PathBuf, &KnownDisk)| {
+        let is_settled = replaced.contains(path) || declared_lost.contains(&NodeId(disk.node));
+        vacant.contains(path) || is_settled && !now.contains_key(*path)
+    };
+    let (in_place, mut displaced): (Vec<_>, Vec<_>) = missing.into_iter().partition(stays);
+    now.extend(in_place.into_iter().map(|(path, disk)| (path.clone(), disk.clone())));
+    // Those whose directory another disk has taken cannot keep it.
+    displaced.sort_by_key(|(path, _)| !now.contains_key(*path));
+    let is_taken = displaced.first().is_some_and(|(path, _)| now.contains_key(*path));
+    vacant.retain(|path| !now.contains_key(path) && (have_moved || is_taken || replaced.contains(path)));
+    // Directories that a disk has left come before others, which may be new disks.
+    vacant.sort_by_key(|path| (!before.contains_key(path), !replaced.contains(path)));
+    let mut vacant = vacant.into_iter();
+    for (last, disk) in displaced {
+        let unused = || [last].into_iter().chain(before.keys()).find(|path| !now.contains_key(*path)).cloned();
+        if let Some(path) = vacant.next().or_else(unused) {
+            now.insert(path.clone(), KnownDisk { path: path.display().to_string(), ..disk.clone() });
+        }
+    }
     now
 }
 
@@ -253,7 +289,7 @@ fn warn_of_former_disks(members: &[(PathBuf, Member)]) {
                 listed().find(|disk| Path::new(&disk.path) == path && disk.node > member.node.0 && !is_here(disk))
         {
             let (disk, node, successor) = (path.display(), member.node.0, expected.node);
-            tracing::warn!(%disk, node, successor, "this disk was replaced: mount its successor, or empty it and use `--replace-drive`");
+            tracing::warn!(%disk, node, successor, "this disk was replaced: mount its successor. Emptying it and using `--replace-drive` instead LOSES any write that only the successor has");
         }
     }
 }
@@ -261,8 +297,8 @@ fn warn_of_former_disks(members: &[(PathBuf, Member)]) {
 /// A disk that is not mounted looks like an empty, new one.
 fn missing(path: &Path, disk: &KnownDisk) -> String {
     format!(
-        "it was the disk of node {} and is empty: is the disk mounted? If it is lost, start with `--replace-drive {}` to \
-         use what is there as a new disk",
+        "it was the disk of node {} and is empty: is the disk mounted? If it is lost for good, start with \
+         `--replace-drive {}` to use what is there as a new disk. That LOSES any write that only the old disk has",
         disk.node,
         path.display()
     )

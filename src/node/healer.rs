@@ -1,9 +1,11 @@
-//! Brings a disk back without an operator, after a shortage of the process, a hang, or damage in its database
-//! (docs/internals/damage.md).
+//! Brings a disk back without an operator, after a shortage of the process, a lack of space, a hang, or damage in its
+//! database (docs/internals/damage.md).
 //! Owns: when a disk is closed and opened again, and when its small files are scrubbed.
 //! Does not own: disks that have failed themselves (`host`), replacing a database (`database`).
 //! Invariant: a disk on which a sync has failed is never opened again by this process. A damaged disk that works is
 //! closed only once the others have said that they can do without it.
+
+mod flapping;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,15 +13,18 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use onggi_cluster::id::NodeId;
+use onggi_cluster::metadata::membership::NodeState;
 use onggi_cluster::recovery::Obstacle;
 use onggi_storage_engine::env::spawn_blocking;
-use onggi_storage_engine::error::{names_damaged_database, names_shortage};
+use onggi_storage_engine::error::DiskFault;
 use onggi_storage_engine::rocks;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use crate::healer::flapping::{EVENTS_MAX, Hangs, RecentEvents};
 use crate::host::Host;
 use crate::local_node::LocalNode;
+use crate::roster::idle::Idle;
 use crate::{database, small_files};
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
@@ -29,30 +34,10 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A shortage may be over at any moment, and an attempt costs little.
 const SHORTAGE_PAUSE_MAX: Duration = Duration::from_secs(2);
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
-/// A disk that damages so many databases in one run of the process needs an operator.
-const REPLACEMENTS_MAX: u32 = 3;
-/// So does a disk that hangs so often. Each time, its data is rebuilt elsewhere.
-const RETURNS_MAX: u32 = 3;
+/// A disk whose write has waited so long may be part of the same stall as one that has failed by it.
+const STALLED_AFTER: Duration = Duration::from_secs(5);
 /// How long disks without a majority wait for a disk that has answered again to be closed, before they go on alone.
 const CLOSING_MAX: Duration = Duration::from_secs(5);
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Ailment {
-    Shortage,
-    Damage,
-}
-
-impl Ailment {
-    fn named_in(message: &str) -> Option<Self> {
-        let damage = names_damaged_database(message).then_some(Self::Damage);
-        names_shortage(message).then_some(Self::Shortage).or(damage)
-    }
-}
-
-/// Whether a disk that is not in use for this reason will be brought back.
-pub fn cures(why: &str) -> bool {
-    Ailment::named_in(why).is_some()
-}
 
 /// Looks after all disks of the process, until `stop`.
 pub async fn run(host: Host, stop: CancellationToken) {
@@ -67,8 +52,9 @@ struct Healer {
     data_dir: PathBuf,
     pause: Duration,
     next_attempt: Instant,
-    replacements: u32,
-    returns: u32,
+    /// Of the database. A disk that damages it again and again gets a pause.
+    replacements: RecentEvents,
+    hangs: Hangs,
     /// Set once the node has run in this process.
     number: Option<NodeId>,
     /// What is on the disk, if known.
@@ -85,8 +71,8 @@ impl Healer {
             data_dir,
             pause,
             next_attempt,
-            replacements: 0,
-            returns: 0,
+            replacements: RecentEvents::default(),
+            hangs: Hangs::default(),
             number: None,
             is_only_voter: None,
             scrubbed_ms: None,
@@ -125,17 +111,18 @@ impl Healer {
         if is_restarting() {
             return false;
         }
+        self.hangs.observe(self.is_needed(number));
         if poison.has_pending_calls() || !poison.has_only_hung() {
             return true;
         }
-        if self.returns >= RETURNS_MAX {
-            self.host.report_idle(&self.data_dir, "it hung too often, and is not used until a restart".to_owned());
-            self.host.go_on_without(number);
-            return false;
+        if !self.hangs.try_return(Instant::now()) {
+            let why =
+                "it hangs often, and stays out for an hour unless another disk fails: check the disk and its cable";
+            self.report_once(Idle::new(why));
+            return true;
         }
-        self.returns += 1;
         self.host.roster().remove(&node);
-        self.host.report_idle(&self.data_dir, "it answers after a hang, and is being opened again".to_owned());
+        self.host.report_idle(&self.data_dir, Idle::new("it answers after a hang, and is being opened again"));
         parts.nodes.close(number);
         node.stop(&parts.nodes).await;
         drop(node);
@@ -147,22 +134,42 @@ impl Healer {
             return false;
         }
         if !poison.has_only_hung() {
-            self.host.report_idle(&self.data_dir, "a write or sync has failed".to_owned());
+            self.host.report_idle(&self.data_dir, Idle::new("a write or sync has failed"));
             self.host.go_on_without(number);
             return false;
         }
         match self.host.reopen(&self.data_dir).await {
             Ok(()) => tracing::info!(disk = %self.data_dir.display(), "a disk is in use again"),
             Err(error) => {
-                let why = format!("{error:#}");
+                let idle = Idle::from(&error);
                 self.number = Some(number);
-                if !cures(&why) {
+                if !idle.is_recoverable() {
                     self.go_on_without_it();
                 }
-                self.host.report_idle(&self.data_dir, why);
+                self.host.report_idle(&self.data_dir, idle);
             }
         }
         true
+    }
+
+    /// Returns `false` only if all other disks of the cluster work, and all groups have a majority without this one.
+    fn is_needed(&self, number: NodeId) -> bool {
+        let mut others = self.host.roster().all();
+        others.retain(|other| other.number() != number);
+        let Some(first) = others.first() else { return true };
+        let works = |other: &Arc<LocalNode>| {
+            let is_stalled = other.cluster.engine().disk().poison().write_wait() >= STALLED_AFTER;
+            other.failure().is_none() && !is_stalled && other.cluster.lacks().is_empty()
+        };
+        let placement = first.cluster.placement();
+        let mut members = placement.nodes.values().filter(|record| record.state != NodeState::Removed);
+        !others.iter().all(works) || members.any(|record| record.node != number && !first.cluster.is_up(record.node))
+    }
+
+    fn report_once(&self, idle: Idle) {
+        if self.host.roster().why_idle(&self.data_dir).as_ref() != Some(&idle) {
+            self.host.report_idle(&self.data_dir, idle);
+        }
     }
 
     async fn look_after(&mut self, node: Arc<LocalNode>) -> bool {
@@ -174,7 +181,7 @@ impl Healer {
             self.keep_files(&node).await;
             let _ = timeout(LOOK_INTERVAL, poison.wait()).await;
         }
-        let Some(why) = self.reason_to_close(&node).await else {
+        let Some(idle) = self.reason_to_close(&node).await else {
             if poison.cause().is_some() {
                 sleep(LOOK_INTERVAL).await;
             }
@@ -183,13 +190,13 @@ impl Healer {
         let (number, parts) = (node.number(), self.host.parts());
         self.number = Some(number);
         self.host.roster().remove(&node);
-        self.host.report_idle(&self.data_dir, why);
+        self.host.report_idle(&self.data_dir, idle);
         parts.nodes.close(number);
         node.stop(&parts.nodes).await;
         drop(node);
         let is_released = !poison.hangs() && database::is_released(&self.data_dir).await;
         if !poison.is_curable() {
-            self.host.report_idle(&self.data_dir, "a write or sync has failed".to_owned());
+            self.host.report_idle(&self.data_dir, Idle::new("a write or sync has failed"));
             self.go_on_without_it();
         } else if !is_released {
             tracing::warn!(node = number.0, "the process starts again, because a disk could not be closed");
@@ -198,19 +205,31 @@ impl Healer {
         poison.is_curable() && is_released
     }
 
-    async fn reason_to_close(&mut self, node: &LocalNode) -> Option<String> {
+    async fn reason_to_close(&mut self, node: &Arc<LocalNode>) -> Option<Idle> {
         let poison = node.cluster.engine().disk().poison();
         if !poison.is_curable() {
             return None;
         }
-        let stopped = || node.cluster.failures_of_groups().into_iter().find(|failure| names_shortage(failure));
-        let cause = poison.cause().map(ToString::to_string).or_else(stopped);
-        if let Some(shortage) = cause.filter(|cause| names_shortage(cause)) {
-            return Some(format!("it is being opened again: {shortage}"));
+        let reopen =
+            |why: String, fault| Some(Idle { why: format!("it is being opened again: {why}"), fault: Some(fault) });
+        let has_journal = node.cluster.engine().disk().health().has_journal();
+        match poison.cause().zip(poison.fault()) {
+            Some((cause, DiskFault::Shortage)) => return reopen(cause.to_string(), DiskFault::Shortage),
+            // Without a journal it could not be opened, whereas now it serves the reads that no other disk can.
+            Some((_, DiskFault::NoSpace)) if !has_journal && !has_space_to_open(node).await => return None,
+            Some((cause, DiskFault::NoSpace)) => return reopen(cause.to_string(), DiskFault::NoSpace),
+            _ => {}
+        }
+        if node.cluster.engine().metadata_store().is_degraded() {
+            if Instant::now() < self.next_attempt || !has_space_to_open(node).await {
+                return None;
+            }
+            node.cluster.hand_over(HAND_OVER_MAX).await;
+            return reopen("it has free space now".to_owned(), DiskFault::NoSpace);
         }
         let damage = poison.damage()?;
-        if self.replacements >= REPLACEMENTS_MAX {
-            node.set_unreplaced(format!("that was done {REPLACEMENTS_MAX} times already: replace the disk"));
+        if self.replacements.are_too_many(Instant::now()) {
+            node.set_unreplaced(format!("that was done {EVENTS_MAX} times within a day: replace the disk"));
             return None;
         }
         if Instant::now() < self.next_attempt {
@@ -222,7 +241,10 @@ impl Healer {
             node.cluster.hand_over(HAND_OVER_MAX).await;
             // From now on, other damaged disks of this process miss its answer, and stay.
             self.host.parts().nodes.close(node.number());
-            return Some(format!("it gets a new database: {damage}"));
+            return Some(Idle {
+                why: format!("it gets a new database: {damage}"),
+                fault: Some(DiskFault::DamagedDatabase),
+            });
         };
         self.back_off(PAUSE_MAX);
         node.set_unreplaced(format!("{obstacle:#}"));
@@ -235,41 +257,38 @@ impl Healer {
 
     /// Makes one attempt, if the disk is out of use for a reason that can be cured.
     async fn bring_back(&mut self) -> bool {
-        let why = self.host.roster().why_idle(&self.data_dir).filter(|_| Instant::now() >= self.next_attempt);
-        let Some((ailment, why)) = why.and_then(|why| Some((Ailment::named_in(&why)?, why))) else {
+        let is_due = Instant::now() >= self.next_attempt;
+        let Some(idle) = self.host.roster().why_idle(&self.data_dir).filter(|idle| is_due && idle.is_recoverable())
+        else {
             sleep(PAUSE_MIN).await;
             return true;
         };
-        // Directories that are being added have their own retries.
-        if why.starts_with("it could not be added") {
-            sleep(PAUSE_MAX).await;
-            return true;
-        }
+        let is_damaged = idle.fault == Some(DiskFault::DamagedDatabase);
         if !database::is_released(&self.data_dir).await {
             return true;
         }
         let mut obstacle = None;
-        if ailment == Ailment::Damage && self.replacements < REPLACEMENTS_MAX {
+        if is_damaged && !self.replacements.are_too_many(Instant::now()) {
             let parts = self.host.parts();
             match database::replace(parts.engine_options(&self.data_dir), &parts.nodes).await {
                 Ok(()) => {
                     parts.system.damage_log().replaced(&self.data_dir.join("rocks"));
-                    (self.replacements, self.pause) = (self.replacements + 1, PAUSE_MIN);
+                    self.replacements.note(Instant::now());
+                    self.pause = PAUSE_MIN;
                 }
                 Err(error) => obstacle = Some(format!("; it cannot be replaced yet: {error:#}")),
             }
         }
-        self.back_off(if ailment == Ailment::Shortage { SHORTAGE_PAUSE_MAX } else { PAUSE_MAX });
+        self.back_off(if is_damaged { PAUSE_MAX } else { SHORTAGE_PAUSE_MAX });
         // Even with the damaged database, if that opens: most of it can be read, and its votes count.
         match self.host.reopen(&self.data_dir).await {
             Ok(()) => tracing::info!(disk = %self.data_dir.display(), "a disk is in use again"),
             Err(error) => {
-                let why = format!("{error:#}{}", obstacle.unwrap_or_default());
-                let is_shortage = names_shortage(&why);
-                if self.host.roster().why_idle(&self.data_dir).as_ref() != Some(&why) {
-                    self.host.report_idle(&self.data_dir, why);
-                }
-                if !is_shortage {
+                let mut idle = Idle::from(&error);
+                idle.why += &obstacle.unwrap_or_default();
+                let may_pass = matches!(idle.fault, Some(DiskFault::Shortage | DiskFault::NoSpace));
+                self.report_once(idle);
+                if !may_pass {
                     self.go_on_without_it();
                 }
             }
@@ -314,4 +333,9 @@ impl Healer {
             small_files::scrub(&self.host, node.clone()).await;
         }
     }
+}
+
+async fn has_space_to_open(node: &Arc<LocalNode>) -> bool {
+    let cluster = node.cluster.clone();
+    spawn_blocking(move || cluster.engine().has_space_to_open()).await.unwrap_or(false)
 }

@@ -3,6 +3,8 @@
 //! Does not own: classifying directories (`directories`), starting a single node (`local_node`).
 //! Invariant: a disk that fails does not stop the others. The process has at least one node, or does not start.
 
+mod split_brain;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -25,6 +27,7 @@ use onggi_drive::router::DriveOptions;
 use onggi_gateway::tls::AuthorityFiles;
 use onggi_storage_engine::EngineOptions;
 use onggi_storage_engine::env::{Task, spawn, spawn_blocking};
+use onggi_storage_engine::error::DiskFault;
 use parking_lot::RwLock;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -36,10 +39,11 @@ use crate::late_disks::{self, LateDisk};
 use crate::local_node::{LocalNode, OpenDisk, StartingNode};
 use crate::options::{Bound, SharedMemory};
 use crate::roster::Roster;
+use crate::roster::idle::{self, Idle};
 use crate::system::HostSystem;
 use crate::takeover::Outdated;
 use crate::witness::Witness;
-use crate::{closing, healer, join, master_key, member, options, takeover};
+use crate::{closing, join, master_key, member, options, takeover};
 
 /// How often the host file is compared with the disks in use. A disk that fails is noticed at once.
 const WATCH_INTERVAL: Duration = Duration::from_millis(250);
@@ -55,6 +59,9 @@ const ADD_RETRY: Duration = Duration::from_secs(2);
 
 /// How often it is checked whether the node of a disk that was declared lost can leave the cluster.
 const REMOVE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Space for the log of a disk that another program has filled. A request to delete takes a few hundred bytes.
+const JOURNAL_BYTES: u64 = 16 << 20;
 
 /// Components that all nodes of the process use.
 pub struct HostParts {
@@ -79,6 +86,7 @@ pub struct HostParts {
 impl HostParts {
     pub fn engine_options(&self, data_dir: &Path) -> EngineOptions {
         let mut options = options::engine(&self.config, data_dir, &self.memory);
+        options.rocks.journal_bytes = JOURNAL_BYTES;
         options.rocks.open_files_max = self.descriptors.tables;
         options.chunk_store.open_files_max = self.descriptors.extents;
         options
@@ -134,15 +142,22 @@ impl Host {
         for disk in late.iter() {
             answering.retain(|data_dir| *data_dir != disk.data_dir);
             if failures.iter().all(|(data_dir, _)| *data_dir != disk.data_dir) {
-                host.report_idle(&disk.data_dir, late_disks::WHY.to_owned());
+                host.report_idle(&disk.data_dir, Idle::new(late_disks::WHY));
             }
         }
         let key = master_key::load(&answering, &opened)?;
         let _first = host.parts.key.set(key);
+        let is_majority = 2 * opened.len() > directories.disks.len();
+        let reason = |(data_dir, error): (PathBuf, anyhow::Error)| match idle::fault_of(&error) {
+            // The others go on alone rather than wait for space, so this disk must stay closed.
+            Some(DiskFault::NoSpace) if !is_majority => (data_dir, Idle::new(format!("{error:#}"))),
+            _ => (data_dir, Idle::from(&error)),
+        };
+        let failures: Vec<(PathBuf, Idle)> = failures.into_iter().map(reason).collect();
         let closed = host.take_over(&opened, &failures, !late.is_empty()).await?;
         for disk in opened.extract_if(.., |disk| takeover::node_of(disk).is_some_and(|node| closed.contains(&node))) {
             let why = "it failed, and the other disks are taking over: restart when that is done (`peer/lost.json`)";
-            host.leave_out(&disk.data_dir, why.to_owned());
+            host.leave_out(&disk.data_dir, Idle::new(why));
         }
         let open = |disk: OpenDisk| {
             let (parts, data_dir) = (host.parts.clone(), disk.data_dir.clone());
@@ -153,13 +168,13 @@ impl Host {
             match node {
                 Ok(node) => arriving.push(node),
                 Err(error) => {
-                    host.leave_out(&data_dir, format!("{error:#}"));
+                    host.leave_out(&data_dir, Idle::from(&error));
                     last_error = Some(error);
                 }
             }
         }
-        for (data_dir, error) in failures {
-            host.leave_out(&data_dir, format!("{error:#}"));
+        for (data_dir, idle) in failures {
+            host.leave_out(&data_dir, idle);
         }
         match last_error {
             Some(error) if arriving.is_empty() => Err(error),
@@ -175,7 +190,7 @@ impl Host {
     async fn take_over(
         &self,
         opened: &[OpenDisk],
-        failures: &[(PathBuf, anyhow::Error)],
+        failures: &[(PathBuf, Idle)],
         has_late_disks: bool,
     ) -> Result<BTreeSet<NodeId>> {
         let Directories { host, disks, declared_lost, .. } = &*self.directories;
@@ -185,15 +200,16 @@ impl Host {
         };
         let (witness, reports) =
             (Witness::of(first.engine.disk().identity().cluster, host), takeover::reports(opened).await);
+        split_brain::check(opened, &reports).await?;
         self.compare_logs(reports.clone());
         // Another process might take over with a disk that it holds.
-        let may_return = |why: String| healer::cures(&why) || why.contains("another process");
-        if !has_late_disks && !failures.iter().any(|(_, error)| may_return(format!("{error:#}"))) {
+        let may_return = |idle: &Idle| idle.is_recoverable() || idle.fault == Some(DiskFault::Locked);
+        if !has_late_disks && !failures.iter().any(|(_, idle)| may_return(idle)) {
             let here: BTreeSet<NodeId> = opened.iter().filter_map(takeover::node_of).collect();
             let missing = disks.iter().map(|disk| NodeId(disk.node)).filter(|node| !here.contains(node));
             let missing: BTreeSet<NodeId> = missing.collect();
             if !missing.is_subset(declared_lost) {
-                takeover::note_missing(opened, &reports, &missing, &witness)?;
+                takeover::note_missing(opened, &reports, &missing, disks, &witness)?;
             }
         }
         takeover::carry_out(opened, reports, declared_lost, &witness).await
@@ -236,7 +252,7 @@ impl Host {
         let node = arriving.node.clone();
         arriving.take_place(&self.parts.nodes).await.inspect_err(|error| {
             if self.parts.roster.remove(&node) {
-                self.report_idle(&node.data_dir, format!("{error:#}"));
+                self.report_idle(&node.data_dir, Idle::from(error));
             }
         })
     }
@@ -294,10 +310,10 @@ impl Host {
     pub async fn add_disks(self, stop: CancellationToken) {
         let known = usize::from(self.directories.members.is_empty());
         for data_dir in self.directories.new.iter().skip(known).chain(self.in_place_of_removed()) {
-            self.report_idle(data_dir, "it is being added to the cluster".to_owned());
+            self.report_idle(data_dir, Idle::new("it is being added to the cluster"));
             while let Some(added) = stop.run_until_cancelled(self.add_disk(data_dir)).await {
                 let Err(error) = added else { break };
-                self.report_idle(data_dir, format!("it could not be added to the cluster yet: {error:#}"));
+                self.report_idle(data_dir, Idle::new(format!("it could not be added to the cluster yet: {error:#}")));
                 if stop.run_until_cancelled(sleep(ADD_RETRY)).await.is_none() {
                     return;
                 }
@@ -492,16 +508,17 @@ impl Host {
     }
 
     /// Unless `healer` brings it back, a disk that cannot be opened has failed until the next start, so nobody waits for it.
-    pub fn leave_out(&self, data_dir: &Path, why: String) {
-        let known =
-            self.directories.disks.iter().filter(|disk| Path::new(&disk.path) == data_dir && !healer::cures(&why));
-        known.for_each(|disk| self.parts.this_host.note_failed(NodeId(disk.node)));
-        self.report_idle(data_dir, why);
+    pub fn leave_out(&self, data_dir: &Path, idle: Idle) {
+        if !idle.is_recoverable() {
+            let known = self.directories.disks.iter().filter(|disk| Path::new(&disk.path) == data_dir);
+            known.for_each(|disk| self.parts.this_host.note_failed(NodeId(disk.node)));
+        }
+        self.report_idle(data_dir, idle);
     }
 
-    pub fn report_idle(&self, data_dir: &Path, why: String) {
-        tracing::warn!(disk = %data_dir.display(), why, "a disk is not in use");
-        self.parts.roster.set_idle(data_dir, why);
+    pub fn report_idle(&self, data_dir: &Path, idle: Idle) {
+        tracing::warn!(disk = %data_dir.display(), why = idle.why, "a disk is not in use");
+        self.parts.roster.set_idle(data_dir, idle);
     }
 }
 

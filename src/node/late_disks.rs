@@ -11,6 +11,7 @@ use anyhow::{Result, ensure};
 use futures::future::{join_all, select_all};
 use onggi_base::config::tls::authority_path;
 use onggi_storage_engine::env::{Task, spawn, spawn_blocking};
+use onggi_storage_engine::error::DiskFault;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -18,6 +19,7 @@ use crate::damage_log::DamageLog;
 use crate::directories::{self, Directories};
 use crate::host::{Host, HostParts};
 use crate::local_node::OpenDisk;
+use crate::roster::idle::{self, Idle};
 use crate::{database, first_start, small_files, takeover};
 
 /// How long a step of the start waits for the remaining disks after another disk has ended it. A late disk raises the
@@ -95,7 +97,7 @@ pub async fn open(
     let (ended, pending) = gather(data_dirs.iter().map(open_one).collect(), is_enough).await?;
     late.extend(pending.into_iter().map(|(data_dir, task)| LateDisk { data_dir, awaited: Awaited::Engine(task) }));
     for (data_dir, disk) in &ended {
-        let is_locked = disk.as_ref().is_err_and(|error| format!("{error:#}").contains("another process"));
+        let is_locked = disk.as_ref().is_err_and(|error| idle::fault_of(error) == Some(DiskFault::Locked));
         if is_locked && is_enough(&ended) {
             late.push(LateDisk { data_dir: data_dir.clone(), awaited: Awaited::Lock });
         }
@@ -144,7 +146,7 @@ async fn arrive(host: Host, disk: LateDisk) {
     let LateDisk { data_dir, awaited } = disk;
     match take_in(&host, &data_dir, awaited).await {
         Ok(()) => tracing::info!(disk = %data_dir.display(), "a disk is in use again"),
-        Err(error) => host.leave_out(&data_dir, format!("{error:#}")),
+        Err(error) => host.leave_out(&data_dir, Idle::from(&error)),
     }
 }
 

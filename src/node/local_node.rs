@@ -34,8 +34,9 @@ use onggi_services::access::policy::translate;
 use onggi_services::drive::actor::NAME_RULES;
 use onggi_services::drive::contents::ContentSearch;
 use onggi_storage_engine::StorageEngine;
+use onggi_storage_engine::disk::Poison;
 use onggi_storage_engine::env::Environment;
-use onggi_storage_engine::error::names_shortage;
+use onggi_storage_engine::error::DiskFault;
 use onggi_storage_engine::jobs::Jobs;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
@@ -45,6 +46,7 @@ use crate::identity::{EstablishedIdentity, PeerFiles};
 use crate::master_key::Follower;
 use crate::peers::{self, OpenPeers};
 use crate::registration::{Registration, Renewal};
+use crate::roster::idle::with_fault_of_disk;
 use crate::{copies, devices, host_reports, member, options, waiting};
 
 /// If the other nodes are up, a start takes seconds. After that time, and then at this interval, the log says which
@@ -105,10 +107,10 @@ impl OpenDisk {
 
 /// A node may learn from a connection or from its announcement that it was removed. The operator gets the same message
 /// in both cases.
-fn not_started(error: onggi_cluster::Error) -> anyhow::Error {
+fn not_started(error: onggi_cluster::Error, poison: &Poison) -> anyhow::Error {
     match error.kind() {
         ErrorKind::Conflict => anyhow!(member::dismissal(&error.to_string())),
-        _ => anyhow!(error).context("start the cluster"),
+        _ => with_fault_of_disk(anyhow!(error).context("start the cluster"), poison),
     }
 }
 
@@ -130,10 +132,12 @@ impl StartingNode {
     /// Waits for the other nodes as long as it takes. Fails if they refuse this node, which is stopped then.
     pub async fn take_place(self, nodes: &LocalNodes) -> Result<()> {
         let Self { node, member, mesh, registration, mirror, drive_sync, logs, webhooks, follower } = self;
+        let poison = node.cluster.engine().disk().poison().clone();
+        let stopped = || anyhow!("the node was stopped. {}", node.damage().unwrap_or_default());
         let placed = tokio::select! {
-            placed = member.take_place() => placed.map(drop).map_err(not_started),
+            placed = member.take_place() => placed.map(drop).map_err(|error| not_started(error, &poison)),
             why = mesh.dismissed() => Err(anyhow!(member::dismissal(&why))),
-            () = node.stopped.cancelled() => Err(anyhow!("the node was stopped. {}", node.damage().unwrap_or_default())),
+            () = node.stopped.cancelled() => Err(with_fault_of_disk(stopped(), &poison)),
             copy = copies::found_out(&node.cluster, &node.data_dir) => Err(copy),
             never = log_waiting(&node) => match never {},
         };
@@ -222,12 +226,13 @@ impl LocalNode {
         let kind = devices::kind_of(&parts.config, &data_dir);
         options.disk_kind = kind;
         parts.this_host.note_kind(identity.disk, kind);
+        let poison = engine.disk().poison().clone();
         let member = match Cluster::open_member(options, engine, network, membership).await {
             Ok(member) => member,
             Err(error) => {
                 parts.nodes.close(identity.node);
                 peers.stop().await;
-                return Err(not_started(error));
+                return Err(not_started(error, &poison));
             }
         };
         let cluster = member.cluster().clone();
@@ -337,11 +342,16 @@ impl LocalNode {
         self.cluster.engine().disk().poison().has_only_hung()
     }
 
-    /// Whether the disk has failed only for a shortage, or is about to get a new database (`healer`).
+    /// Whether the disk has failed only for a shortage or a lack of space, or is about to get a new database (`healer`).
     pub fn is_being_cured(&self) -> bool {
-        let poison = self.cluster.engine().disk().poison();
-        let is_shortage = poison.cause().is_some_and(|cause| names_shortage(&cause.to_string()));
-        poison.is_curable() && (is_shortage || self.unreplaced.lock().is_none())
+        let disk = self.cluster.engine().disk();
+        let returns = match disk.poison().fault() {
+            Some(DiskFault::Shortage) => true,
+            // Without a journal, the other disks would have to wait until somebody frees space.
+            Some(DiskFault::NoSpace) => disk.health().has_journal(),
+            _ => self.unreplaced.lock().is_none(),
+        };
+        returns && disk.poison().is_curable()
     }
 
     pub fn has_whole_database(&self) -> bool {

@@ -2,6 +2,8 @@
 //! Owns: which node handles a request. Any of them can, so one is preferred whose disk works, answers in time and has
 //! free space. An SSD comes first, because reads wait for the replicas of the node that handles them.
 
+pub mod idle;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,6 +11,7 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 
 use crate::local_node::LocalNode;
+use crate::roster::idle::Idle;
 
 /// Cheap to clone; all clones share the same list.
 #[derive(Clone, Default)]
@@ -20,7 +23,7 @@ pub struct Roster {
 struct RosterState {
     nodes: Vec<Arc<LocalNode>>,
     /// Directories that are not in use, and why.
-    idle: BTreeMap<PathBuf, String>,
+    idle: BTreeMap<PathBuf, Idle>,
 }
 
 impl Roster {
@@ -39,12 +42,12 @@ impl Roster {
         self.inner.read().nodes.iter().find(|node| node.data_dir == data_dir).cloned()
     }
 
-    pub fn why_idle(&self, data_dir: &Path) -> Option<String> {
+    pub fn why_idle(&self, data_dir: &Path) -> Option<Idle> {
         self.inner.read().idle.get(data_dir).cloned()
     }
 
-    pub fn set_idle(&self, data_dir: &Path, why: String) {
-        self.inner.write().idle.insert(data_dir.to_path_buf(), why);
+    pub fn set_idle(&self, data_dir: &Path, idle: Idle) {
+        self.inner.write().idle.insert(data_dir.to_path_buf(), idle);
     }
 
     /// Returns all nodes, including those that were marked failed.
@@ -81,7 +84,8 @@ impl Roster {
             let why = node.failure()?;
             Some(format!("the disk {} (node {}) failed: {why}", node.data_dir.display(), node.number().0))
         });
-        let idle = inner.idle.iter().map(|(path, why)| format!("the disk {} is not in use: {why}", path.display()));
+        let idle =
+            inner.idle.iter().map(|(path, idle)| format!("the disk {} is not in use: {}", path.display(), idle.why));
         failed.chain(idle).collect()
     }
 }

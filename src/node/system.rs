@@ -19,6 +19,7 @@ use onggi_cluster::{ClusterStatus, GroupStatus, ReplicationStatus};
 use onggi_gateway::extension::Extension;
 use onggi_gateway::tls::Certificates;
 use onggi_services::buckets::live_events::LiveEvents;
+use onggi_storage_engine::error::DiskFault;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -207,9 +208,11 @@ impl System for HostSystem {
         if working.is_empty() {
             let failed = |node: &LocalNode| {
                 let why = node.failure()?;
-                // `healer` notes the disk as idle if it gives up on it.
-                let returns = node.has_only_hung() && self.roster.why_idle(&node.data_dir).is_none();
-                let until = if returns { "it answers again" } else { "a restart" };
+                let until = match node.cluster.engine().disk().poison().fault() {
+                    Some(DiskFault::NoSpace) => "it has free space",
+                    _ if node.has_only_hung() => "it answers again",
+                    _ => "a restart",
+                };
                 Some(format!("the disk failed and takes no writes until {until}: {why}"))
             };
             problems.extend(in_use.iter().filter_map(|node| failed(node)));
@@ -225,7 +228,7 @@ impl System for HostSystem {
             ));
         }
         // Its replicas fall behind, so it cannot even read, while other machines can.
-        let is_full = |node: &&Arc<LocalNode>| !node.cluster.engine().disk().health().status().takes_changes;
+        let is_full = |node: &&Arc<LocalNode>| !node.cluster.engine().disk().health().status().takes_entries;
         let has_other_host = |node: &&Arc<LocalNode>| {
             node.cluster
                 .placement()
@@ -234,7 +237,7 @@ impl System for HostSystem {
                 .any(|other| Some(other.host) != node.host() && other.state == NodeState::Active)
         };
         if working.iter().all(is_full) && working.iter().any(has_other_host) {
-            problems.push("the disks are too full even for deletes: remove files of other programs".to_string());
+            problems.push("the disks have used up their reserves: remove files of other programs".to_string());
         }
         problems.extend(working.iter().filter_map(|node| node.cluster.lost()));
         // Requests avoid a damaged database, and its groups go on with their other voters.
@@ -493,8 +496,8 @@ fn stuck_disk(node: &LocalNode) -> Option<String> {
 /// The store's own data does not take a disk so far.
 fn crowded_out(node: &LocalNode) -> Option<String> {
     let health = node.cluster.engine().disk().health().status();
-    let effect = match (health.failed.is_some(), health.takes_changes, health.lacks_inodes) {
-        (false, false, _) => "is too full even for deletes, so its replicas do not count",
+    let effect = match (health.failed.is_some(), health.takes_entries, health.lacks_inodes) {
+        (false, false, _) => "has used up its reserve, so its replicas do not count",
         (false, true, true) => "has hardly any free inodes, so it takes no objects",
         _ => return None,
     };

@@ -18,6 +18,7 @@ use onggi_cluster::recovery::{self, DiskReport};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
+use crate::directories::KnownDisk;
 use crate::identity::PeerFiles;
 use crate::local_node::{LocalNode, OpenDisk};
 use crate::witness::Witness;
@@ -81,6 +82,7 @@ pub fn note_missing(
     disks: &[OpenDisk],
     reports: &[DiskReport],
     missing: &BTreeSet<NodeId>,
+    known: &[KnownDisk],
     witness: &Witness,
 ) -> Result<()> {
     let plan = recovery::plan_without_loss(reports, &missing.iter().map(|node| node.0).collect());
@@ -91,10 +93,13 @@ pub fn note_missing(
     if witness.vouches_for(&reports.iter().map(|report| NodeId(report.node)).collect()) {
         return note(disks.iter().map(|disk| disk.data_dir.as_path()), missing);
     }
+    let absent = known.iter().filter(|disk| missing.contains(&NodeId(disk.node)));
+    let flags: Vec<String> = absent.map(|disk| format!("--replace-drive {}", disk.path)).collect();
     tracing::warn!(
         ?missing,
-        "half of the disks are missing, and the others may be the older half: mount the missing ones, or declare them \
-         lost with `--replace-drive`"
+        "half of the disks are missing, and the others may be the older half: mount the missing ones. Only if they are \
+         gone for good, start once with `{}`, which LOSES every write that they took while these disks were away",
+        flags.join(" ")
     );
     Ok(())
 }

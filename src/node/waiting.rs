@@ -37,7 +37,7 @@ fn sentence(lacks: &[GroupWithoutQuorum], describe: impl Fn(NodeId) -> String) -
 /// Returns the name of a node with the reason why it does not answer, which usually has its address.
 fn describe(cluster: &Cluster, node: NodeId) -> String {
     let address = cluster.others().into_iter().find(|(other, _)| *other == node).map(|(_, address)| address);
-    match (address, cluster.trouble(node)) {
+    match (address, cluster.trouble(node).map(|trouble| trouble.why)) {
         (Some(address), Some(why)) if !why.contains(&address) => format!("node {} ({address}: {why})", node.0),
         (_, Some(why)) => format!("node {} ({why})", node.0),
         (Some(address), None) => format!("node {} ({address})", node.0),

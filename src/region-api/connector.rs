@@ -120,11 +120,11 @@ impl Connector {
         socket.set_tcp_keepalive(&probes)?;
         let stream = TokioIo::new(TokioIo::new(stream));
         let connected = timeout(TLS_TIME_MAX, self.inner.tls.connect(self.inner.server.clone(), stream)).await?;
-        let mut stream = connected.map_err(|error| match error.to_string().contains("invalid peer certificate") {
-            true => io::Error::other(format!(
+        let mut stream = connected.map_err(|error| match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+            Some(rustls::Error::InvalidCertificate(_)) => io::Error::other(format!(
                 "the address belongs to another cluster, or to a proxy that terminates TLS: {error}"
             )),
-            false => error,
+            _ => error,
         })?;
         let greeted = timeout(TLS_TIME_MAX, wire::read_greeting(&mut stream)).await?;
         greeted.map_err(|error| io::Error::other(format!("the region refused this cluster: {}", explain(&error))))?;

@@ -3,20 +3,22 @@
 mod calls;
 mod health;
 mod kind;
+mod poison;
 pub(crate) mod threads;
 
 use std::fmt;
-use std::io::IoSlice;
+use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
 
 use crate::env::{Environment, OpenMode, ProcessLock};
-use crate::error::{Context, Error, ErrorKind, Result};
+use crate::error::{Context, DiskFault, Error, ErrorKind, Result};
 
 pub use calls::{Activity, Pending};
-pub use health::Poison;
+pub(crate) use health::JournalSpace;
 pub use health::{Health, HealthStatus, Reserve, WriteFor};
 pub use kind::rotates;
+pub use poison::Poison;
 pub use threads::{Turn, Work};
 
 pub struct Disk {
@@ -78,7 +80,11 @@ pub(crate) fn tolerated_garbage(live_bytes: u64, least_bytes: u64, available_byt
 
 /// Fails while an engine, or anything that reads its database, has the directory open.
 pub fn lock(directory: &Path) -> Result<ProcessLock> {
-    ProcessLock::take(&directory.join("LOCK")).context(format!("lock {}", directory.display()))
+    ProcessLock::take(&directory.join("LOCK")).map_err(|cause| {
+        let is_held = cause.kind() == io::ErrorKind::ResourceBusy;
+        let error = Error::io(format!("lock {}", directory.display()), cause);
+        if is_held { error.with_fault(DiskFault::Locked) } else { error }
+    })
 }
 
 fn corrupt_identity(path: &Path, what: &str) -> Error {

@@ -73,6 +73,9 @@ impl StorageEngine {
                 (rotates, rotates, rotates);
             let (poison, lock) = (disk.poison().clone(), disk.lock.clone());
             let rocks = Rocks::open_holding(&directory.join("rocks"), &options.rocks, poison, lock)?;
+            if let Some(journal) = rocks.journal_space() {
+                disk.health().set_journal(journal);
+            }
             Self::open_stores(options, environment, disk, rocks)
         })
         .await
@@ -198,6 +201,11 @@ impl StorageEngine {
         &self.snapshots_directory
     }
 
+    /// Whether the disk has the space to be opened with a writable database. Blocks for a system call.
+    pub fn has_space_to_open(&self) -> bool {
+        self.rocks.has_space_to_open()
+    }
+
     pub fn rocks_status(&self) -> RocksStatus {
         self.rocks.status()
     }
@@ -215,7 +223,11 @@ impl StorageEngine {
         let log = self.log_store.close().await;
         let chunks = self.chunk_store.close().await;
         let metadata = self.metadata_store.flush().await;
-        log.and(chunks).and(metadata)
+        match chunks.and(metadata) {
+            // The next start recovers what was not flushed, as after a crash.
+            Err(error) if error.kind == ErrorKind::Full => log,
+            flushed => log.and(flushed),
+        }
     }
 }
 
@@ -238,6 +250,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
+    use crate::error::DiskFault;
     use crate::id::{BlobId, OwnerKey};
 
     #[tokio::test]
@@ -255,7 +268,7 @@ mod tests {
                 engine.chunk_store().append(chunk, vec![Bytes::from_static(b"chunk")]).await.expect("appends");
             engine.chunk_store().sync(&[appended]).await.expect("syncs");
             let second = StorageEngine::open(options.clone(), Environment::real()).await.err().expect("is locked");
-            assert!(second.to_string().contains("another process"), "{second}");
+            assert_eq!(second.fault(), Some(DiskFault::Locked), "{second}");
             engine.close().await.expect("closes");
         }
         let engine = StorageEngine::open(options, Environment::real()).await.expect("opens");

@@ -1,6 +1,7 @@
 //! Errors of the engine: what the caller may do about a failure, what was being done, and why it failed.
-//! Owns: the kinds of errors. Errors are cheap to clone, because many callers get that of one failed sync.
+//! Owns: the kinds of errors, and the faults that recovery decides by. Errors are cheap to clone, because many callers get that of one failed sync.
 
+use std::any::Any;
 use std::error::Error as StdError;
 use std::fmt;
 use std::io;
@@ -27,70 +28,106 @@ pub enum ErrorKind {
     Internal,
 }
 
+/// A cause that can pass without an operator. It stays with an error whatever context is added, while the kind may change.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DiskFault {
+    /// The process or the machine has no file descriptor, memory or thread left.
+    Shortage,
+    /// The file system has no space. A sync that fails for this reason is a failed disk instead.
+    NoSpace,
+    /// RocksDB's files are damaged, which `StorageEngine::replace_database` repairs.
+    DamagedDatabase,
+    /// A write or sync has not ended in time.
+    Hang,
+    /// Another process, or an engine that is not closed yet, holds the lock of the data directory.
+    Locked,
+}
+
+impl DiskFault {
+    /// Returns the fault of the first error of the engine or of the operating system in the chain of `error`.
+    pub fn find(error: &(dyn StdError + 'static)) -> Option<Self> {
+        if let Some(error) = error.downcast_ref::<Error>() {
+            return error.fault;
+        }
+        match error.downcast_ref::<io::Error>() {
+            Some(error) => match error.get_ref() {
+                Some(inner) => Self::find(inner),
+                None => Self::from_kind(kind_of(error)),
+            },
+            None => Self::find(error.source()?),
+        }
+    }
+
+    fn from_kind(kind: ErrorKind) -> Option<Self> {
+        match kind {
+            ErrorKind::Exhausted => Some(Self::Shortage),
+            ErrorKind::Full => Some(Self::NoSpace),
+            _ => None,
+        }
+    }
+}
+
 #[derive(Clone)]
 pub struct Error {
     pub kind: ErrorKind,
     /// The action that failed, as a verb phrase like "append to log".
     pub context: String,
+    fault: Option<DiskFault>,
     source: Option<Arc<dyn StdError + Send + Sync>>,
 }
 
 impl Error {
     pub fn new(kind: ErrorKind, context: impl Into<String>) -> Self {
-        Self { kind, context: context.into(), source: None }
+        Self { kind, context: context.into(), fault: DiskFault::from_kind(kind), source: None }
     }
 
     pub fn corrupt(context: impl Into<String>) -> Self {
         Self::new(ErrorKind::Corrupt, context)
     }
 
+    /// Returns an error of `kind` for damage in RocksDB's files.
+    pub(crate) fn damaged_database(kind: ErrorKind, cause: Self) -> Self {
+        Self::new(kind, "the database is damaged").with_source(cause).with_fault(DiskFault::DamagedDatabase)
+    }
+
+    /// Takes over the fault of a source that is an error of the engine.
     pub fn with_source(mut self, source: impl StdError + Send + Sync + 'static) -> Self {
+        if let Some(cause) = (&source as &dyn Any).downcast_ref::<Self>() {
+            self.fault = cause.fault.or(self.fault);
+        }
         self.source = Some(Arc::new(source));
         self
+    }
+
+    pub fn with_fault(mut self, fault: DiskFault) -> Self {
+        self.fault = Some(fault);
+        self
+    }
+
+    pub fn fault(&self) -> Option<DiskFault> {
+        self.fault
     }
 
     /// Chooses the kind by the error code. Errors that are not a missing file, a full disk, wrong data or a shortage
     /// count as a failed disk.
     pub fn io(context: impl Into<String>, source: io::Error) -> Self {
-        let kind = match source.kind() {
-            io::ErrorKind::NotFound => ErrorKind::NotFound,
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => ErrorKind::Full,
-            io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData => ErrorKind::Corrupt,
-            _ if is_shortage(&source) => ErrorKind::Exhausted,
-            _ => ErrorKind::DiskFailed,
-        };
-        Self::new(kind, context).with_source(source)
+        Self::new(kind_of(&source), context).with_source(source)
+    }
+}
+
+fn kind_of(error: &io::Error) -> ErrorKind {
+    match error.kind() {
+        io::ErrorKind::NotFound => ErrorKind::NotFound,
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => ErrorKind::Full,
+        io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData => ErrorKind::Corrupt,
+        _ if is_shortage(error) => ErrorKind::Exhausted,
+        _ => ErrorKind::DiskFailed,
     }
 }
 
 /// No descriptor in the process, none in the machine, no memory, no thread.
-const SHORTAGES: [(i32, &str); 4] = [
-    (libc::EMFILE, "Too many open files"),
-    (libc::ENFILE, "Too many open files in system"),
-    (libc::ENOMEM, "Cannot allocate memory"),
-    (libc::EAGAIN, "Resource temporarily unavailable"),
-];
-
-/// Part of every error that damage in RocksDB's files causes.
-pub(crate) const DATABASE_DAMAGED: &str = "the database is damaged";
-
 pub(crate) fn is_shortage(error: &io::Error) -> bool {
-    SHORTAGES.iter().any(|(code, _)| error.raw_os_error() == Some(*code))
-}
-
-/// Whether a message tells of `Exhausted`. RocksDB and Raft pass on only the text of an error.
-pub fn names_shortage(message: &str) -> bool {
-    SHORTAGES.iter().any(|(_, text)| message.contains(text)) && !names_failed_sync(message)
-}
-
-/// A failed sync is a failed disk, whatever its cause. The first three are RocksDB's words.
-pub(crate) fn names_failed_sync(message: &str) -> bool {
-    ["While fsync", "While fdatasync", "While sync_file_range", "sync extent"].iter().any(|sync| message.contains(sync))
-}
-
-/// Whether a message tells of damage that a new database cures (`StorageEngine::replace_database`).
-pub fn names_damaged_database(message: &str) -> bool {
-    message.contains(DATABASE_DAMAGED)
+    matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE | libc::ENOMEM | libc::EAGAIN))
 }
 
 /// Adds to an error what was being done.
@@ -139,5 +176,18 @@ mod tests {
         let error = full.context("append chunk").expect_err("stays an error");
         assert_eq!(error.kind, ErrorKind::Full);
         assert_eq!(error.to_string(), "append chunk: allocate extent: no storage space");
+    }
+
+    #[test]
+    fn a_fault_follows_from_the_cause_and_never_from_words() {
+        let no_descriptor = || io::Error::from_raw_os_error(libc::EMFILE);
+        let refused = Error::new(ErrorKind::DiskFailed, "disk failed earlier");
+        let wrapped = io::Error::other(refused.with_source(Error::io("open extent", no_descriptor())));
+        assert_eq!(DiskFault::find(&wrapped), Some(DiskFault::Shortage));
+
+        let failed_sync = Error::new(ErrorKind::DiskFailed, "sync extent").with_source(no_descriptor());
+        assert_eq!(DiskFault::find(&failed_sync), None);
+        let odd_path = "read /mnt/the database is damaged/another process/Too many open files";
+        assert_eq!(DiskFault::find(&Error::io(odd_path, io::Error::from_raw_os_error(libc::EIO))), None);
     }
 }

@@ -8,7 +8,7 @@
 use bytes::Bytes;
 
 use crate::chunk_store::TABLE_FREED;
-use crate::error::{Context, Result};
+use crate::error::{Context, DiskFault, Error, ErrorKind, Result};
 use crate::id::BlobId;
 use crate::rocks::{ColumnFamily, Direction, Durability, KeyRange, Rocks, Scan, Snapshot, WriteBatch};
 
@@ -25,6 +25,18 @@ impl MetadataStore {
     /// Returns the bytes of the files of the whole database, with small objects and logs.
     pub fn database_bytes(&self) -> u64 {
         self.rocks.status().file_bytes
+    }
+
+    /// Whether the disk was too full to open the database writable. `flush` then fails.
+    pub fn is_degraded(&self) -> bool {
+        self.rocks.is_degraded()
+    }
+
+    /// Has the disk opened again if `error`, which stops a Raft group for good, comes from a shortage of the process.
+    pub fn note_fatal(&self, error: &(dyn std::error::Error + 'static)) {
+        if DiskFault::find(error) == Some(DiskFault::Shortage) {
+            self.rocks.poison().set(Error::new(ErrorKind::Exhausted, error.to_string()));
+        }
     }
 
     pub fn batch(&self) -> MetadataBatch {

@@ -10,7 +10,10 @@ mod batch;
 mod compactor;
 mod database;
 mod fault;
+mod journal;
+mod open;
 mod options;
+mod overlay;
 mod replacement;
 mod scan;
 #[cfg(any(test, feature = "simulation"))]
@@ -20,7 +23,7 @@ mod verification;
 mod wal_tail;
 mod wal_zeros;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -28,7 +31,7 @@ use parking_lot::Mutex;
 use rocksdb::ReadTier;
 
 use crate::disk::{Poison, Work};
-use crate::env::{FileSystem, ProcessLock, RealDisk, spawn_blocking};
+use crate::env::{ProcessLock, spawn_blocking};
 use crate::error::{Error, ErrorKind, Result};
 
 // In tests, a database may also be in memory. Everything else here is the same.
@@ -40,6 +43,8 @@ use simulated as backend;
 use backend::{Changes, Database, Moment};
 use compactor::Activity;
 use fault::fault;
+use open::Degraded;
+use overlay::{Lookup, Overlay};
 use wal_zeros::WalZeros;
 
 pub use batch::WriteBatch;
@@ -81,6 +86,12 @@ struct RocksState {
     activity: Activity,
     /// Only on a hard disk, where the file system overwrites in place.
     zeros: Option<Mutex<WalZeros>>,
+    /// Set if the database is read-only for lack of space.
+    degraded: Option<Degraded>,
+    /// Whether the journal has its space.
+    has_journal: bool,
+    /// With less free space, the database is opened read-only.
+    free_bytes_needed: u64,
     /// `None` for a database in memory.
     path: Option<PathBuf>,
     /// Dropped after `database`, so the directory is not opened again before that is closed.
@@ -88,21 +99,8 @@ struct RocksState {
 }
 
 impl Rocks {
-    pub fn open(path: &Path, options: &RocksOptions, poison: Poison) -> Result<Self> {
-        Self::open_holding(path, options, poison, None)
-    }
-
-    pub(crate) fn open_holding(
-        path: &Path,
-        options: &RocksOptions,
-        poison: Poison,
-        lock: Option<Arc<ProcessLock>>,
-    ) -> Result<Self> {
-        wal_tail::cut(path)?;
-        let database = Database::open(path, options).map_err(fault::of_open)?;
-        let zeros = (options.rotates && !RealDisk.copies_on_write(path)).then(|| Mutex::new(WalZeros::new(path)));
-        let (activity, path) = (Activity::default(), Some(path.to_owned()));
-        Ok(Self { inner: Arc::new(RocksState { database, poison, activity, zeros, path, _lock: lock }) })
+    pub(crate) fn poison(&self) -> &Poison {
+        &self.inner.poison
     }
 
     pub fn batch(&self) -> WriteBatch {
@@ -112,9 +110,12 @@ impl Rocks {
     /// Writes the whole batch or nothing.
     pub fn write(&self, batch: WriteBatch, durability: Durability) -> Result<()> {
         let (deletes, bytes) = (batch.deletes, batch.bytes());
-        let changes = batch.checked(durability);
+        let (changes, for_overlay) = batch.checked(durability);
         self.inner.poison.check()?;
-        self.written(self.inner.database.write(changes, durability != Durability::Unlogged))?;
+        match &self.inner.degraded {
+            Some(degraded) => degraded.write(for_overlay, durability).map_err(|error| self.write_failed(error))?,
+            None => self.written(self.inner.database.write(changes, durability != Durability::Unlogged))?,
+        }
         self.inner.activity.wrote(&deletes);
         if let Some(zeros) = self.inner.zeros.as_ref().filter(|_| durability != Durability::Unlogged) {
             zeros.lock().wrote(bytes);
@@ -138,28 +139,41 @@ impl Rocks {
     /// Returns after every logged write that was made before the call is durable.
     pub fn sync_log(&self) -> Result<()> {
         self.inner.poison.check()?;
-        self.inner.database.sync_log().map_err(|error| self.write_failed(fault("sync rocksdb log", error)))
+        let synced = match &self.inner.degraded {
+            Some(degraded) => degraded.journal.sync(),
+            None => self.inner.database.sync_log().map_err(|error| fault("sync rocksdb log", error)),
+        };
+        synced.map_err(|error| self.write_failed(error))
     }
 
     /// Writes the memtables of all column families to files, as of one moment, and waits for it.
     pub fn flush(&self) -> Result<()> {
         self.inner.poison.check()?;
+        if self.is_degraded() {
+            return Err(Error::new(ErrorKind::Full, "the disk is too full to write its database"));
+        }
         self.written(self.inner.database.flush())
     }
 
     pub fn get(&self, cf: ColumnFamily, key: &[u8]) -> Result<Option<Bytes>> {
-        self.get_from(cf, key, ReadTier::All)
+        match self.get_changed(cf, key) {
+            Lookup::Unchanged => self.get_from(cf, key, ReadTier::All),
+            Lookup::Deleted => Ok(None),
+            Lookup::Value(value) => Ok(Some(value)),
+        }
     }
 
     /// Reads only what is in files. For column families that are not logged, this is what a power loss at this moment
     /// would leave.
     pub fn get_persisted(&self, cf: ColumnFamily, key: &[u8]) -> Result<Option<Bytes>> {
         assert!(!cf.is_logged(), "a logged family is durable before it is flushed: {}", cf.name());
-        self.get_from(cf, key, ReadTier::Persisted)
+        // A read-only database has nothing of these families in memory.
+        self.get_from(cf, key, if self.is_degraded() { ReadTier::All } else { ReadTier::Persisted })
     }
 
     pub fn scan(&self, cf: ColumnFamily, range: &KeyRange, direction: Direction) -> Scan<'_> {
-        Scan::new(self, self.inner.database.scan(cf, range, direction))
+        let changed = self.overlay().map(|overlay| overlay.scan(cf, range, direction, overlay.version()));
+        Scan::new(self, self.inner.database.scan(cf, range, direction), changed)
     }
 
     /// Returns a view of the database at this moment, which later writes do not change.
@@ -167,12 +181,20 @@ impl Rocks {
         Snapshot::new(self.clone())
     }
 
+    fn overlay(&self) -> Option<&Overlay> {
+        self.inner.degraded.as_ref().map(|degraded| &degraded.overlay)
+    }
+
+    fn get_changed(&self, cf: ColumnFamily, key: &[u8]) -> Lookup {
+        self.overlay().map_or(Lookup::Unchanged, |overlay| overlay.get(cf, key, overlay.version()))
+    }
+
     fn get_from(&self, cf: ColumnFamily, key: &[u8], tier: ReadTier) -> Result<Option<Bytes>> {
         self.inner.database.get(cf, key, tier).map_err(|error| self.read_failed(fault("read from rocksdb", error)))
     }
 
     /// Poisons the disk after a failed write, because it leaves an unknown state behind. This includes a full disk: it
-    /// is unknown how much of the batch RocksDB has written, and the reserve of `disk` refuses writes long before.
+    /// is unknown how much of the batch RocksDB has written until the database is opened again.
     fn written(&self, result: std::result::Result<(), rocksdb::Error>) -> Result<()> {
         result.map_err(|error| self.write_failed(fault("write to rocksdb", error)))
     }
@@ -227,7 +249,11 @@ impl Rocks {
 
     /// Returns `None` if the answer needs the disk, and after an error, which a blocking read meets again and reports.
     pub fn get_in_memory(&self, cf: ColumnFamily, key: &[u8]) -> Option<Option<Bytes>> {
-        self.inner.database.get(cf, key, ReadTier::BlockCache).ok()
+        match self.get_changed(cf, key) {
+            Lookup::Unchanged => self.inner.database.get(cf, key, ReadTier::BlockCache).ok(),
+            Lookup::Deleted => Some(None),
+            Lookup::Value(value) => Some(Some(value)),
+        }
     }
 
     /// Runs work that may block on a thread for blocking work.
@@ -274,6 +300,8 @@ impl Rocks {
 
 #[cfg(test)]
 mod compactor_test;
+#[cfg(test)]
+mod journal_test;
 #[cfg(test)]
 mod memory_test;
 #[cfg(test)]

@@ -9,6 +9,7 @@ mod lost;
 mod moved;
 mod neighbours;
 mod shortage;
+mod split_brain;
 mod takeover;
 mod two_losses;
 mod users;

@@ -1,6 +1,6 @@
 //! Admission: whether the disk has space for a change, and whether the time of its proposer can be right.
 //! Invariant: checked on the leader, before the change enters the log: a write that fails because the disk is full
-//! would poison the disk. Followers are not asked, so a full one does not stop a group.
+//! would poison the disk. A full follower does not stop a group, unless every majority has one.
 
 use std::sync::Arc;
 
@@ -48,7 +48,12 @@ impl Admission {
             if self.disk.admit(WriteFor::Storing).is_err() && self.disk.poison().check().is_ok() {
                 self.disk.refresh()?;
             }
-            self.disk.admit(write_for(change))?;
+            let write = write_for(change);
+            self.disk.admit(write)?;
+            // Disks without a journal refuse the entry themselves.
+            if write != WriteFor::Changing && self.disk.has_journal() && group.majority_lacks_reserve() {
+                return Err(Error::new(ErrorKind::Full, "the disks of too many voters are full"));
+            }
             if let Change::Owner { owner, .. } | Change::DatedOwner { owner, .. } = change {
                 group.count_work(*owner);
             }

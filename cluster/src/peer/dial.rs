@@ -1,6 +1,7 @@
 //! Opens a connection to a node, and verifies that it is the right one.
 //! Owns: the steps TCP, TLS, hello out, hello in, within the time limit for the handshake.
 
+use std::error::Error as _;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,14 +45,41 @@ pub struct Dialed {
 }
 
 /// Why there is no connection.
+#[derive(Debug, thiserror::Error)]
+#[error("{why}")]
 struct DialError {
-    kind: ErrorKind,
+    fault: DialFault,
     why: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DialFault {
+    /// This node was removed from the cluster.
+    Removed,
+    /// Another process runs with this node's identity.
+    AlreadyRunning,
+    /// The other side finds this node's certificate expired.
+    Expired,
+    Other,
+}
+
+impl DialFault {
+    /// Returns `None` unless `error` comes from `Dial::dial`.
+    pub fn find(error: &Error) -> Option<Self> {
+        Some(error.source()?.downcast_ref::<DialError>()?.fault)
+    }
 }
 
 impl From<String> for DialError {
     fn from(why: String) -> Self {
-        Self { kind: ErrorKind::Unavailable, why }
+        Self { fault: DialFault::Other, why }
+    }
+}
+
+impl From<io::Error> for DialError {
+    fn from(error: io::Error) -> Self {
+        let fault = if tls::is_expired(&error) { DialFault::Expired } else { DialFault::Other };
+        Self { fault, why: explain(&error) }
     }
 }
 
@@ -61,39 +89,43 @@ impl Dial<'_> {
         let (address, limit) = (self.address.to_owned(), self.handshake);
         let connected = tokio::time::timeout(limit, self.handshake()).await;
         let connected = connected.unwrap_or_else(|_| Err(format!("no connection within {limit:?}").into()));
-        connected.map_err(|DialError { kind, why }| Error::new(kind, format!("cannot connect to {address}: {why}")))
+        connected.map_err(|error| {
+            let kind = if error.fault == DialFault::Removed { REMOVED } else { ErrorKind::Unavailable };
+            Error::caused_by(kind, format!("cannot connect to {address}"), error)
+        })
     }
 
     async fn handshake(self) -> std::result::Result<Dialed, DialError> {
         let tcp = tokio::time::timeout(self.connect, TcpStream::connect(self.address)).await;
-        let tcp = tcp.map_err(|_| format!("no answer within {:?}", self.connect))?.map_err(text)?;
-        tcp.set_nodelay(true).map_err(text)?;
+        let tcp = tcp.map_err(|_| format!("no answer within {:?}", self.connect))??;
+        tcp.set_nodelay(true)?;
         let tls = TlsConnector::from(self.config).connect(self.server_name, tcp).await;
         let tls = tls.map_err(|error| match error.kind() {
             // That is how a host refuses a node that it does not run.
             io::ErrorKind::UnexpectedEof => {
-                "the machine hung up: it is stopping, or this disk is not in use".to_owned()
+                "the machine hung up: it is stopping, or this disk is not in use".to_owned().into()
             }
-            _ => text(error),
+            _ => DialError::from(error),
         })?;
         let (read, write) = tokio::io::split(tls);
         let (mut reader, mut writer) = (FrameReader::new(read, self.stall), FrameWriter::new(write, self.stall));
-        writer.send(&Outgoing::hello(&self.hello.to_bytes())).await.map_err(text)?;
+        writer.send(&Outgoing::hello(&self.hello.to_bytes())).await?;
         // With TLS 1.3 a client finishes before the server has checked its certificate, so a refusal arrives here.
-        let hello = match reader.next(HELLO_BYTES_MAX).await.map_err(text)? {
+        let hello = match reader.next(HELLO_BYTES_MAX).await? {
             Some(Frame::Hello(record)) => Hello::from_bytes(&record).map_err(|error| error.to_string())?,
-            Some(Frame::Failure { kind: REMOVED, text, .. }) => return Err(DialError { kind: REMOVED, why: text }),
-            Some(Frame::Failure { text, .. }) => return Err(format!("the node refuses the connection: {text}").into()),
+            Some(Frame::Failure { kind: REMOVED, text, .. }) => {
+                return Err(DialError { fault: DialFault::Removed, why: text });
+            }
+            Some(Frame::Failure { kind, text, .. }) => {
+                let fault = if kind == ALREADY_RUNNING { DialFault::AlreadyRunning } else { DialFault::Other };
+                return Err(DialError { fault, why: format!("the node refuses the connection: {text}") });
+            }
             Some(_) => return Err("the node does not identify itself".to_owned().into()),
             None => return Err("the node closed the connection".to_owned().into()),
         };
         hello.check(&self.hello.cluster)?;
         Ok(Dialed { reader, writer, hello })
     }
-}
-
-fn text(error: io::Error) -> String {
-    explain(&error)
 }
 
 // The first frame in each direction. It says who speaks, and in which protocol.
@@ -109,6 +141,10 @@ const PROTOCOL_MAX: u16 = 1;
 
 /// The kind of a permanent refusal: the node was removed. All other refusals may be temporary.
 pub const REMOVED: ErrorKind = ErrorKind::NotFound;
+
+/// The kind of the refusal of a node that has a connection from another start. Earlier releases send `Conflict`, and take
+/// this one for any temporary refusal.
+pub const ALREADY_RUNNING: ErrorKind = ErrorKind::Overloaded;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
@@ -208,13 +244,13 @@ impl InvitedCall<'_> {
             handshake: limits.handshake,
             stall: limits.stall,
         };
-        let dialed = dial.dial().await.map_err(|error| match error.to_string().contains(tls::EXPIRED) {
-            true => Error::new(
+        let dialed = dial.dial().await.map_err(|error| match DialFault::find(&error) {
+            Some(DialFault::Expired) => Error::new(
                 ErrorKind::Conflict,
                 "the join token has expired: create a new one with `onggi admin token create`. If it should be valid, \
                  compare the clocks of both machines",
             ),
-            false => error,
+            _ => error,
         })?;
         let answered = tokio::time::timeout(limit, ask(dialed, payload)).await;
         answered.unwrap_or_else(|_| Err(unknown(&format!("no answer within {limit:?}"))))

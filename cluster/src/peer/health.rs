@@ -14,6 +14,20 @@ use tokio::time::Instant;
 use crate::id::NodeId;
 use crate::peer::Payload;
 
+/// Why a peer does not answer.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Trouble {
+    pub why: String,
+    /// The peer refuses this node, because another process runs with its identity.
+    pub is_already_running: bool,
+}
+
+impl Trouble {
+    pub fn new(why: impl Into<String>) -> Self {
+        Self { why: why.into(), is_already_running: false }
+    }
+}
+
 pub struct Health {
     node: NodeId,
     start: Instant,
@@ -28,7 +42,7 @@ pub struct Health {
     clock_ahead_ms: AtomicI64,
     down: AtomicBool,
     /// The last reason why it does not answer.
-    trouble: Mutex<String>,
+    trouble: Mutex<Trouble>,
 }
 
 impl Health {
@@ -59,14 +73,14 @@ impl Health {
         }
     }
 
-    pub fn trouble(&self) -> Option<String> {
+    pub fn trouble(&self) -> Option<Trouble> {
         (!self.is_up()).then(|| self.trouble.lock().clone())
     }
 
-    pub fn went_down(&self, why: &str) {
-        why.clone_into(&mut self.trouble.lock());
+    pub fn went_down(&self, trouble: Trouble) {
+        self.trouble.lock().clone_from(&trouble);
         if !self.down.swap(true, Ordering::Relaxed) {
-            tracing::warn!(node = self.node.0, why, "a node is down");
+            tracing::warn!(node = self.node.0, why = trouble.why, "a node is down");
         }
     }
 
@@ -155,7 +169,7 @@ mod tests {
     use std::time::Duration;
 
     use crate::id::NodeId;
-    use crate::peer::health::{Health, ahead_of, read, say};
+    use crate::peer::health::{Health, Trouble, ahead_of, read, say};
 
     #[tokio::test(start_paused = true)]
     async fn only_a_peer_that_was_asked_is_silent() {
@@ -167,8 +181,8 @@ mod tests {
         tokio::time::advance(step).await;
         health.asked();
         assert_eq!(health.silence(), step);
-        health.went_down("silent");
-        assert_eq!((health.is_up(), health.trouble().as_deref()), (false, Some("silent")));
+        health.went_down(Trouble::new("silent"));
+        assert_eq!((health.is_up(), health.trouble()), (false, Some(Trouble::new("silent"))));
         health.heard();
         assert_eq!((health.is_up(), health.trouble()), (true, None));
         assert_eq!((health.since_heard(), health.silence()), (Duration::ZERO, Duration::ZERO));

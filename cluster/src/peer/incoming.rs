@@ -19,7 +19,7 @@ use super::server::{NodeConnection, Server};
 use super::{Caller, Class, Method, Payload, tls};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::DiskId;
-use crate::peer::dial::{Hello, REMOVED};
+use crate::peer::dial::{ALREADY_RUNNING, Hello, REMOVED};
 use crate::peer::frame::{FrameWriter, Queued};
 use crate::peer::health;
 
@@ -176,7 +176,7 @@ fn admit(
     }
     let Some(counted) = server.count(node, hello.start) else {
         let why = format!("node {} is already running: is this a copy of its data directory?", node.0);
-        return Err(Refused::for_now(why));
+        return Err(Refused { kind: ALREADY_RUNNING, why });
     };
     mesh.allow_connecting(node);
     Ok((hello, Some(counted)))

@@ -19,9 +19,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::peer::dial::{Dialed, DialedReader, DialedWriter};
+use crate::peer::dial::{DialFault, Dialed, DialedReader, DialedWriter};
 use crate::peer::frame::{FRAME_BYTES_MAX, Frame, Outgoing, Queued};
-use crate::peer::health::Health;
+use crate::peer::health::{Health, Trouble};
 use crate::peer::limits::{BYTES_QUEUED_MAX, CALLS_IN_FLIGHT_MAX, CALLS_QUEUED_MAX, LogThrottle, PeerLimits};
 use crate::peer::{Class, Method, Payload};
 
@@ -206,7 +206,8 @@ impl<C: Connect> LaneTask<C> {
     fn refuse_all(&mut self, first: QueuedCall, error: &Error) {
         let why = error.to_string();
         if self.shared.class == Class::Control {
-            self.shared.health.went_down(&why);
+            let is_already_running = DialFault::find(error) == Some(DialFault::AlreadyRunning);
+            self.shared.health.went_down(Trouble { why: why.clone(), is_already_running });
         }
         self.log.log(|skipped| tracing::warn!(%error, skipped, "a node cannot be reached"));
         let jitter = rand::random_range(0.0..0.5);

@@ -23,7 +23,7 @@ use super::health::Health;
 use super::lane::{Connect, Lane};
 use super::limits::{BULK_CONNECTIONS, PeerLimits};
 use super::tls::{self, TlsIdentity};
-use super::{Class, Method, Payload, Transport};
+use super::{Class, Method, Payload, Transport, Trouble};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{ClusterId, DiskId, NodeId};
 use crate::peer::dial::{Hello, REMOVED};
@@ -139,7 +139,7 @@ impl Transport for Mesh {
         self.inner.known(node)?.health.clock_ahead_ms()
     }
 
-    fn trouble(&self, node: NodeId) -> Option<String> {
+    fn trouble(&self, node: NodeId) -> Option<Trouble> {
         self.inner.known(node)?.health.trouble()
     }
 
@@ -253,7 +253,7 @@ impl Peer {
 
     fn notice_silence(&self, down_after: Duration) {
         if self.health.silence() >= down_after && self.health.is_up() {
-            self.health.went_down("it does not answer");
+            self.health.went_down(Trouble::new("it does not answer"));
             self.lanes().for_each(Lane::give_up_connection);
         }
     }

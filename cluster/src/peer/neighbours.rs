@@ -12,7 +12,7 @@ use onggi_storage_engine::env::spawn;
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::NodeId;
 use crate::peer::server::LocalNodes;
-use crate::peer::{Caller, Mesh, Method, Payload, Shared, Transport, Way, concatenate};
+use crate::peer::{Caller, Mesh, Method, Payload, Shared, Transport, Trouble, Way, concatenate};
 
 pub struct Neighbours {
     mesh: Mesh,
@@ -89,9 +89,9 @@ impl Transport for Neighbours {
         self.here.get(node).map_or_else(|| self.mesh.clock_ahead_ms(node), |_| Some(0))
     }
 
-    fn trouble(&self, node: NodeId) -> Option<String> {
+    fn trouble(&self, node: NodeId) -> Option<Trouble> {
         match self.here.get(node) {
-            Some(None) => Some("its disk is not in use".to_owned()),
+            Some(None) => Some(Trouble::new("its disk is not in use")),
             Some(Some(_)) => None,
             None => self.mesh.trouble(node),
         }

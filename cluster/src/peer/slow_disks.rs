@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::error::Result;
 use crate::id::NodeId;
-use crate::peer::{Method, Payload, Peers, Shared, Transport, Way};
+use crate::peer::{Method, Payload, Peers, Shared, Transport, Trouble, Way};
 
 /// Another transport, with the slow disks that this node knows of.
 pub struct SlowDisks {
@@ -63,7 +63,7 @@ impl Transport for SlowDisks {
         self.until.read().get(&node).is_some_and(|until| Instant::now() < *until)
     }
 
-    fn trouble(&self, node: NodeId) -> Option<String> {
+    fn trouble(&self, node: NodeId) -> Option<Trouble> {
         self.peers.trouble(node)
     }
 

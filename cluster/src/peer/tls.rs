@@ -90,15 +90,18 @@ fn name_of(certificate: &CertificateDer<'_>) -> Option<PeerName> {
 
 /// Describes an error between two nodes or clusters so that it helps an operator. The names of TLS alerts do not.
 pub fn explain(error: &std::io::Error) -> String {
-    let text = error.to_string();
-    match text.contains("CertificateExpired") {
-        true => format!("{EXPIRED}; if it should be valid, compare the clocks of both machines"),
-        false => text,
+    if is_expired(error) {
+        return "the presented certificate has expired; if it should be valid, compare the clocks of both machines"
+            .into();
     }
+    error.to_string()
 }
 
-/// The start of `explain`'s text, if the other side reports an expired certificate.
-pub const EXPIRED: &str = "the presented certificate has expired";
+/// Whether the other side reports that this side's certificate has expired.
+pub fn is_expired(error: &std::io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
+    matches!(cause, Some(rustls::Error::AlertReceived(rustls::AlertDescription::CertificateExpired)))
+}
 
 /// Runs `verify` at `now`, or else at a time at which the certificate is valid.
 fn at_any_time<T>(

@@ -71,7 +71,7 @@ impl Group {
 
     /// Returns whether this replica falls behind the others, because its disk is slow or too full to take entries.
     pub fn is_stalled(&self) -> bool {
-        let is_full = self.disk.admit(WriteFor::Changing).is_err() && self.is_at_work();
+        let is_full = self.disk.admit(WriteFor::Replicating).is_err() && self.is_at_work();
         is_full && self.has_other_voters() && !self.is_leader() || self.stands_aside()
     }
 
@@ -172,6 +172,26 @@ impl Group {
     pub(super) fn majority_has_space(&self) -> bool {
         let metrics = self.metrics.borrow_watched();
         voter_sets(metrics.membership_config.membership()).have_majority(|node| !self.network.is_full(node))
+    }
+
+    /// Whether every majority has a disk that is known to have used up its reserve. The leader then takes only changes
+    /// that work on a full disk.
+    pub fn majority_lacks_reserve(&self) -> bool {
+        let metrics = self.metrics.borrow_watched();
+        let may_have_reserve = |node: NodeId| self.network.reserves.lock().get(&node) != Some(&false);
+        !voter_sets(metrics.membership_config.membership()).have_majority(may_have_reserve)
+    }
+
+    /// Checks that the disk takes entries from the leader. A disk that has used up its reserve leaves them to the other
+    /// voters if those are known to be a majority. Otherwise no delete and no move could be committed without it.
+    pub(super) fn admit_replication(&self) -> Result<()> {
+        let Err(refusal) = self.disk.admit(WriteFor::Replicating) else { return Ok(()) };
+        let has_reserve = |node: NodeId| node != self.node && self.network.reserves.lock().get(&node) == Some(&true);
+        let voters = voter_sets(self.metrics.borrow_watched().membership_config.membership());
+        if voters.have_majority(has_reserve) {
+            return Err(refusal.into());
+        }
+        Ok(self.disk.admit(WriteFor::Changing)?)
     }
 
     /// Fails if the leader with this vote has sent entries that contradict what is committed here.

@@ -253,6 +253,11 @@ impl GroupSet {
         }
     }
 
+    /// Notes for each node that answers whether its disk has the free space to take all entries.
+    pub fn note_reserves(&self, reserves: BTreeMap<NodeId, bool>) {
+        *self.network.reserves.lock() = reserves;
+    }
+
     /// Reopens a group from disk. Its data is as complete after a panic of the Raft core as after a crash of the
     /// process. Other parts of the node hold references to the system group, so that one needs a restart of the
     /// process, and the node is not ready until then.

@@ -3,7 +3,7 @@
 //! openraft.
 //! Does not own: connections and frames (`peer`), the encoding of messages (`message`, `message`).
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -66,6 +66,8 @@ pub struct Network {
     confirmations: Confirmations,
     /// When each node last refused entries because its disk was full.
     refused: Mutex<HashMap<NodeId, Instant>>,
+    /// Whether each node that answers has the free space to take all entries.
+    pub(super) reserves: Mutex<BTreeMap<NodeId, bool>>,
     pub(super) sending: Semaphore,
     pub(super) snapshots_sent: AtomicU64,
     pub(super) sent: SentSnapshots,
@@ -80,6 +82,7 @@ impl Network {
             budgets: AppendBudgets::default(),
             confirmations: Confirmations::default(),
             refused: Mutex::default(),
+            reserves: Mutex::default(),
             sending,
             snapshots_sent: AtomicU64::new(0),
             sent: SentSnapshots::default(),

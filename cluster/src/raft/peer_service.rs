@@ -89,7 +89,7 @@ impl Service {
             // Reads need this answer, and it stores no vote.
             true if request.entries.is_empty() && group.has_vote(&request.vote) => group.disk.poison().check()?,
             true => group.disk.admit(WriteFor::Voting)?,
-            false => group.disk.admit(WriteFor::Changing)?,
+            false => group.admit_replication()?,
         }
         group.check_history(
             &request.vote,

@@ -144,7 +144,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
-        if force { Some(self.snapshots.of_state(&self.applied)) } else { self.snapshots.of_flushed_position().await }
+        if !force {
+            return self.snapshots.of_flushed_position().await;
+        }
+        // At a start, openraft needs a snapshot that covers the purged entries. A disk that cannot flush has one, too.
+        let flushed = if self.store.is_degraded() { self.snapshots.of_flushed_position().await } else { None };
+        Some(flushed.unwrap_or_else(|| self.snapshots.of_state(&self.applied)))
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
@@ -155,7 +160,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         // If the install fails, the state is incomplete, and cannot be read until the next start has repeated the
         // install.
         self.gate.install_begins();
-        self.applied = self.snapshots.install(meta, snapshot).await.map_err(io::Error::other)?;
+        let installed = self.snapshots.install(meta, snapshot).await;
+        // openraft passes on only the text of an error. The engine notes those of the database and the log itself.
+        self.applied = installed.inspect_err(|error| self.store.note_fatal(error)).map_err(io::Error::other)?;
         self.gate.decides_about(recorded_range(&self.store, &self.keys).await.map_err(io::Error::other)?);
         self.applier = None;
         self.gate.install_ended();

@@ -76,6 +76,26 @@ impl StoredReplica {
         Ok(VoteRestriction::of(&engine.log_store().state(self.group.0)?)?.forbids(Some(&log_id(self.end))))
     }
 
+    /// Returns the last entry that the replica knows to be committed.
+    pub async fn committed(engine: &StorageEngine, group: GroupId) -> Result<Option<LogPosition>> {
+        let applied = engine.metadata_store().get(&GroupSpace(group).applied()).await?;
+        let applied = applied.map(|bytes| AppliedRecord::from_bytes(&bytes)).transpose()?.unwrap_or_default();
+        let noted = engine.log_store().state(group.0)?.committed;
+        let noted = noted.map(|bytes| LogIdRecord::from_bytes(&bytes)).transpose()?.map(|record| record.0);
+        Ok(applied.last_applied.max(noted).as_ref().map(position))
+    }
+
+    /// Returns the position of the entry at `index`, if the log has it.
+    pub async fn entry_at(engine: &StorageEngine, group: GroupId, index: u64) -> Result<Option<LogPosition>> {
+        let state = engine.log_store().state(group.0)?;
+        if state.first.is_none_or(|first| index < first) || state.last < Some(index) {
+            return Ok(None);
+        }
+        let entries = engine.log_store().read(group.0, index..index + 1, 1).await?;
+        let log_id = entries.first().map(|(_, entry)| format::decode_entry_log_id(entry)).transpose()?;
+        Ok(log_id.as_ref().map(position))
+    }
+
     /// Makes `node`, whose disk this is, the only voter, by appending an entry of `term` after `end`. The change is
     /// durable on return, and can be repeated. Fails with `Conflict` if the log ends elsewhere.
     pub async fn take_over(

@@ -39,7 +39,7 @@ section! {
         /// Encrypts every new object and file. Without it, only those are encrypted whose request or bucket says so.
         encrypt: bool = false;
         /// Disk space that is kept free. If less is free, the disk takes no more objects; if less than half of it is
-        /// free, deletes are refused, too.
+        /// free, it takes little besides deletes.
         reserve_bytes: ByteSize = ByteSize::gib(1);
         /// Size at which an extent (an append-only file of chunks) is closed and a new one is started.
         extent_bytes_max: ByteSize = ByteSize::gib(1);

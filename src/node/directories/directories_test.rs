@@ -62,7 +62,7 @@ impl Fixture {
     fn left_alone(&self, names: &[&str], why: &str) {
         let found = classify(&self.paths(names), &[]).unwrap();
         assert_eq!((found.members.len(), found.new.len()), (names.len() - 1, 0));
-        assert!(found.failed[0].1.contains(why), "{:?}", found.failed);
+        assert!(found.failed[0].1.why.contains(why), "{:?}", found.failed);
     }
 
     fn refused(&self, names: &[&str], why: &str) {
@@ -157,7 +157,7 @@ fn a_directory_that_cannot_be_read_stops_no_other() {
     onggi_base::private_file::replace(&fixture.path("b/peer/node.json"), "{").unwrap();
     let found = classify(&fixture.paths(&["a", "b"]), &[]).unwrap();
     assert_eq!((found.members, found.new), (fixture.paths(&["a"]), vec![]));
-    assert!(found.failed[0].1.contains("is damaged"), "{:?}", found.failed);
+    assert!(found.failed[0].1.why.contains("is damaged"), "{:?}", found.failed);
     fixture.refused(&["b"], "is damaged");
 }
 
@@ -171,6 +171,42 @@ fn after_paths_have_shifted_the_disk_that_is_missing_is_named() {
     let found = classify(&fixture.paths(&["a", "b", "c"]), &fixture.paths(&["c"])).unwrap();
     assert_eq!(found.declared_lost.into_iter().collect::<Vec<_>>(), [NodeId(2)]);
     assert_eq!(found.disks.iter().map(|disk| disk.node).collect::<Vec<_>>(), [1, 3, 2]);
+}
+
+#[test]
+fn after_a_move_to_other_directories_the_lost_disk_can_be_declared_lost() {
+    let fixture = Fixture::new();
+    let disks: &[(u64, &str)] = &[(1, "a"), (2, "b"), (3, "c")];
+    fixture.member("x", 3, 1, Some((1, disks)));
+    fixture.member("y", 2, 1, Some((1, disks)));
+    let replace = |names: &[&str], replaced: &str| {
+        let found = classify(&fixture.paths(names), &fixture.paths(&[replaced])).unwrap();
+        (found.declared_lost.into_iter().collect::<Vec<_>>(), found.new)
+    };
+    fixture.left_alone(&["x", "y", "z"], "was the disk of node 1");
+    assert_eq!(replace(&["x", "y", "z"], "z"), (vec![NodeId(1)], fixture.paths(&["z"])));
+    assert_eq!(replace(&["x", "y", "more", "z"], "z"), (vec![NodeId(1)], fixture.paths(&["more", "z"])));
+    assert_eq!(replace(&["x", "y", "z"], "a"), (vec![NodeId(1)], fixture.paths(&["z"])), "by its last directory");
+    assert_eq!(replace(&["x", "y"], "b"), (vec![], vec![]), "that disk is there");
+}
+
+#[test]
+fn a_new_directory_takes_the_place_of_a_missing_disk_only_on_request() {
+    let fixture = Fixture::new();
+    fixture.member("a", 1, 1, Some((1, &[(1, "a"), (2, "b")])));
+    for (replaced, lost) in [(vec![], vec![]), (fixture.paths(&["c"]), vec![NodeId(2)])] {
+        let found = classify(&fixture.paths(&["a", "c"]), &replaced).unwrap();
+        assert_eq!((found.new, found.disks.len()), (fixture.paths(&["c"]), 2));
+        assert_eq!(found.declared_lost.into_iter().collect::<Vec<_>>(), lost);
+    }
+}
+
+#[test]
+fn a_missing_disk_is_not_forgotten_when_another_one_has_its_directory() {
+    let fixture = Fixture::new();
+    fixture.member("a", 2, 1, Some((1, &[(1, "a"), (2, "b")])));
+    let found = classify(&fixture.paths(&["a"]), &[]).unwrap();
+    assert_eq!(found.disks.iter().map(|disk| disk.node).collect::<Vec<_>>(), [2, 1]);
 }
 
 #[test]

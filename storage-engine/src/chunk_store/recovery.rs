@@ -56,7 +56,11 @@ impl Store {
         let store = Self::new(options, environment, poison, index, next);
         let recovery = store.recover(&files)?;
         if recovery.extents_scanned > 0 {
-            store.index.flush()?;
+            match store.flush_index() {
+                // The next start scans the extents again.
+                Err(error) if error.kind == ErrorKind::Full => store.poison.check()?,
+                flushed => flushed?,
+            }
         }
         Ok((store, recovery))
     }

@@ -103,8 +103,8 @@ impl Store {
         Ok(freed_bytes)
     }
 
-    /// Flushes the index, unless the disk lacks the space. A flush that hits a full disk would fail the disk until a
-    /// restart.
+    /// Flushes the index, unless the disk lacks the space. A flush that hits a full disk would close the disk until it is
+    /// opened again.
     pub fn flush_index(&self) -> Result<()> {
         self.check_space(self.index.unflushed_bytes(), 0)?;
         self.index.flush()

@@ -1,8 +1,8 @@
 //! Health: whether a disk can be written to. A failed disk stays so until it is opened again (`Poison`), and a full one recovers
 //! by itself.
 //! Owns: the last known free space, and how much of it is reserved for which writes.
-//! Invariant: because of the reserves, RocksDB and the extents never hit a full disk in the middle of a write. The
-//! outcome of such a write would be unknown, which poisons the disk.
+//! Invariant: because of the reserves, the store's own data never fills the disk in the middle of a write. If another
+//! program does, the disk is poisoned, and opened again with its journal (`rocks::journal`).
 
 use std::io::{self, IoSlice};
 use std::path::PathBuf;
@@ -10,23 +10,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use tokio_util::sync::CancellationToken;
-
-use crate::disk::NAME;
-use crate::disk::calls::{Activity, Calls, Pending};
-use crate::disk::threads::{Threads, Turn, Work};
+use crate::disk::{NAME, Poison};
 use crate::env::{Clock, FileSystem, OpenMode, Task, spawn_blocking};
-use crate::error::{Context, DATABASE_DAMAGED, Error, ErrorKind, Result, names_damaged_database};
+use crate::error::{Context, Error, ErrorKind, Result};
 
 /// How often the free space is measured. The logs can grow by only a fraction of the reserves in that time, and extents
 /// measure it themselves before they grow.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
-
-/// A write or sync that the disk has not ended after so many intervals never will. They are counted, because time also
-/// passes while the process is suspended.
-const INTERVALS_MAX: u32 = 30;
-
-const HANG: &str = "the disk has not ended a write or sync";
+pub(super) const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The file that exists during a probe.
 const PROBE: &str = "probe";
@@ -42,11 +32,11 @@ const INPUT_OUTPUT_ERROR: i32 = 5;
 pub struct Reserve {
     /// With less free space, the disk takes nothing that adds bytes: objects, parts, chunks.
     pub store_bytes: u64,
-    /// With less free space, the disk takes no changes at all. The space between the two limits is for deletes, their
+    /// With less free space, the disk takes no changes at all, unless it has a journal. The space between the two limits is for deletes, their
     /// log entries and compactions. The rest is for work that was accepted before, and for memtables that are flushed.
     pub change_bytes: u64,
-    /// With less free space, the disk does not even take votes, because a write that hits a full disk would stop every
-    /// group of the node.
+    /// With less free space, a disk without a journal does not even take votes, because a write that hits a full disk
+    /// would stop every group of the node.
     pub vote_bytes: u64,
 }
 
@@ -64,6 +54,8 @@ pub enum WriteFor {
     Storing,
     /// References bytes that are stored already, or on other disks.
     Naming,
+    /// Log entries of any purpose from a leader that can do without this disk.
+    Replicating,
     /// Deletes, settings and internal records. They must work on a full disk, or it would stay full.
     Changing,
     /// Votes and other writes that decide who leads. A cluster whose disks are all full must still elect leaders to
@@ -80,12 +72,26 @@ pub struct HealthStatus {
     pub total_bytes: u64,
     pub takes_objects: bool,
     pub takes_changes: bool,
+    /// Whether the disk takes all entries of its leaders. Otherwise its replicas fall behind.
+    pub takes_entries: bool,
     pub lacks_inodes: bool,
     /// Why the disk takes no writes, if it has failed.
     pub failed: Option<String>,
 }
 
+/// What admission needs to know of the journal, which keeps votes and changes durable on a disk without free space.
+pub(crate) enum JournalSpace {
+    /// The database is writable. If it runs out of space, the disk is opened again with the journal.
+    Standby,
+    /// The database is read-only. The journal has so many bytes left.
+    InUse(Arc<AtomicU64>),
+}
+
+/// The end of the journal is kept for votes, without which nothing can be read after a restart.
+const JOURNAL_VOTE_BYTES: u64 = 512 << 10;
+
 pub struct Health {
+    journal: OnceLock<JournalSpace>,
     poison: Poison,
     fs: Arc<dyn FileSystem>,
     directory: PathBuf,
@@ -104,6 +110,7 @@ pub struct Health {
 impl Health {
     pub(crate) fn new(fs: Arc<dyn FileSystem>, directory: PathBuf, reserve: Reserve) -> Result<Self> {
         let health = Self {
+            journal: OnceLock::new(),
             poison: Poison::default(),
             fs,
             directory,
@@ -128,11 +135,20 @@ impl Health {
         &self.poison
     }
 
+    pub(crate) fn set_journal(&self, journal: JournalSpace) {
+        self.journal.get_or_init(|| journal);
+    }
+
+    /// Whether votes and changes go on when the disk has no free space at all.
+    pub fn has_journal(&self) -> bool {
+        self.journal.get().is_some()
+    }
+
     pub fn admit(&self, write: WriteFor) -> Result<()> {
         self.poison.check()?;
-        let free = self.free_bytes.load(Ordering::Relaxed);
-        let reserve = self.reserve_for(write);
-        if free < reserve {
+        if !self.has_space_for(write) {
+            let free = self.free_bytes.load(Ordering::Relaxed);
+            let reserve = self.reserve_for(write);
             let context = format!("the disk is full: {free} bytes are free, and {reserve} are reserved");
             return Err(Error::new(ErrorKind::Full, context));
         }
@@ -148,7 +164,7 @@ impl Health {
         self.poison.check()?;
         self.refresh()?;
         let free = self.free_bytes.load(Ordering::Relaxed);
-        if free < self.reserve.store_bytes.saturating_add(bytes) {
+        if free < self.reserve.store_bytes.saturating_add(bytes) || !self.has_space_for(WriteFor::Storing) {
             self.refused_snapshot_bytes.fetch_max(bytes, Ordering::Relaxed);
             return Err(Error::new(
                 ErrorKind::Full,
@@ -216,6 +232,9 @@ impl Health {
     /// Writes a small file, syncs it and removes it, so that the caller can time the disk. Blocks.
     pub fn probe(&self) -> Result<()> {
         self.admit(WriteFor::Voting)?;
+        if self.free_bytes.load(Ordering::Relaxed) < self.reserve.vote_bytes {
+            return Err(Error::new(ErrorKind::Full, "the disk has no space for a probe"));
+        }
         let (path, _pending) = (self.directory.join(PROBE), self.poison.pending());
         // A crash may have left one.
         let _ = self.fs.remove(&path);
@@ -257,15 +276,16 @@ impl Health {
 
     pub fn status(&self) -> HealthStatus {
         let free_bytes = self.free_bytes.load(Ordering::Relaxed);
-        let takes = |reserve| self.poison.cause().is_none() && free_bytes >= reserve;
+        let takes = |write| self.poison.cause().is_none() && self.has_space_for(write);
         let lacks_inodes = self.lacks_inodes.load(Ordering::Relaxed);
         HealthStatus {
             lacks_inodes,
             free_bytes,
             available_bytes: free_bytes.saturating_sub(self.store_bytes()),
             total_bytes: self.total_bytes.load(Ordering::Relaxed),
-            takes_objects: takes(self.store_bytes()) && !lacks_inodes,
-            takes_changes: takes(self.reserve_for(WriteFor::Changing)),
+            takes_objects: takes(WriteFor::Storing) && free_bytes >= self.store_bytes() && !lacks_inodes,
+            takes_changes: takes(WriteFor::Changing),
+            takes_entries: takes(WriteFor::Replicating),
             failed: self.poison.cause().map(ToString::to_string),
         }
     }
@@ -275,198 +295,25 @@ impl Health {
         self.reserve.store_bytes.saturating_add(self.refused_bytes.load(Ordering::Relaxed))
     }
 
+    fn has_space_for(&self, write: WriteFor) -> bool {
+        match (self.journal.get(), write) {
+            (Some(JournalSpace::Standby), WriteFor::Changing | WriteFor::Voting) => true,
+            (Some(JournalSpace::InUse(left)), WriteFor::Changing) => left.load(Ordering::Relaxed) > JOURNAL_VOTE_BYTES,
+            (Some(JournalSpace::InUse(left)), WriteFor::Voting) => {
+                left.load(Ordering::Relaxed) > JOURNAL_VOTE_BYTES / 16
+            }
+            (Some(JournalSpace::InUse(_)), _) => false,
+            _ => self.free_bytes.load(Ordering::Relaxed) >= self.reserve_for(write),
+        }
+    }
+
     fn reserve_for(&self, write: WriteFor) -> u64 {
         match write {
             WriteFor::Storing => self.reserve.store_bytes,
             // Deletes must still have space when new references have filled the disk.
             WriteFor::Naming => self.reserve.change_bytes.midpoint(self.reserve.store_bytes),
-            WriteFor::Changing => self.reserve.change_bytes,
+            WriteFor::Replicating | WriteFor::Changing => self.reserve.change_bytes,
             WriteFor::Voting => self.reserve.vote_bytes,
         }
-    }
-}
-
-// Poison: marks a disk after a write or sync that failed, or does not end. All stores on the disk share it.
-// Invariant: once set, it stays until the engine is dropped. After a failed fsync, the kernel may have dropped the dirty
-// pages, and report success the next time, so only the operator's restart may open the disk again. A shortage of the
-// process, or damage in the database, says nothing against the disk (`is_curable`), and a hang loses no page.
-
-#[derive(Clone, Default)]
-pub struct Poison {
-    inner: Arc<PoisonState>,
-}
-
-#[derive(Default)]
-struct PoisonState {
-    cause: OnceLock<Error>,
-    has_cause: CancellationToken,
-    /// Set by any cause that is the disk's own, even after another one.
-    is_fault_of_disk: AtomicBool,
-    damage: OnceLock<Error>,
-    /// Set by any cause that is the disk's own, except for a hang.
-    has_error: AtomicBool,
-    calls: Calls,
-    threads: Threads,
-    hangs: CancellationToken,
-}
-
-/// Also true for the errors of writes that were refused after the hang.
-fn names_hang(error: &Error) -> bool {
-    error.to_string().contains(HANG)
-}
-
-impl Poison {
-    /// Must be called before every write, and again before a write is acknowledged.
-    pub fn check(&self) -> Result<()> {
-        match self.inner.cause.get() {
-            None => Ok(()),
-            Some(cause) => Err(Error::new(ErrorKind::DiskFailed, "disk failed earlier").with_source(cause.clone())),
-        }
-    }
-
-    /// Marks the disk, and returns the error to be passed on. Only the first cause is kept and logged.
-    pub fn set(&self, cause: Error) -> Error {
-        let is_curable = match cause.kind {
-            ErrorKind::Exhausted => true,
-            ErrorKind::Corrupt => names_damaged_database(&cause.to_string()),
-            _ => false,
-        };
-        self.inner.is_fault_of_disk.fetch_or(!is_curable, Ordering::SeqCst);
-        self.inner.has_error.fetch_or(!is_curable && !names_hang(&cause), Ordering::SeqCst);
-        if self.inner.cause.set(cause.clone()).is_ok() {
-            match is_curable {
-                true => tracing::warn!(error = %cause, "the disk takes no writes until it is opened again"),
-                false => tracing::error!(error = %cause, "a disk failed and takes no more writes"),
-            }
-            self.inner.has_cause.cancel();
-        }
-        cause
-    }
-
-    /// Returns `false` once the disk itself has failed. Until then, it may be closed and opened again.
-    pub fn is_curable(&self) -> bool {
-        !self.inner.is_fault_of_disk.load(Ordering::SeqCst)
-    }
-
-    /// Notes damage in the database. This stops no write, because the disk may have the only copy of the rest.
-    pub(crate) fn note_damage(&self, damage: &Error) {
-        if self.inner.damage.set(damage.clone()).is_ok() {
-            tracing::error!(error = %damage, "a database is damaged");
-        }
-    }
-
-    /// Notes that the database lacks records for good, because of `cause`. Returns the error to be passed on.
-    pub fn note_lost_records(&self, cause: Error) -> Error {
-        let damage = Error::corrupt(DATABASE_DAMAGED).with_source(cause);
-        self.note_damage(&damage);
-        damage
-    }
-
-    /// Returns the first damage that was met in the database.
-    pub fn damage(&self) -> Option<&Error> {
-        self.inner.damage.get()
-    }
-
-    /// Returns when the disk has failed.
-    pub async fn wait(&self) {
-        self.inner.has_cause.cancelled().await;
-    }
-
-    pub fn cause(&self) -> Option<&Error> {
-        self.inner.cause.get()
-    }
-
-    /// Must be held during each write and sync that somebody waits for. The disk has failed if one takes too long.
-    pub fn pending(&self) -> Pending<'_> {
-        self.inner.calls.begin(true)
-    }
-
-    /// Like `pending`, for a read, which may take any time.
-    pub fn reading(&self) -> Pending<'_> {
-        self.inner.calls.begin(false)
-    }
-
-    /// Waits until one more thread may do such work on this disk.
-    pub async fn turn(&self, work: Work) -> Turn {
-        self.inner.threads.turn(work).await
-    }
-
-    /// Returns what the disk did since the last call. Only one task may call this, at regular intervals.
-    pub fn sample(&self) -> Activity {
-        self.inner.calls.sample()
-    }
-
-    /// Returns for how long the oldest write or sync has been waiting. Always 0 on the only disk.
-    pub fn write_wait(&self) -> Duration {
-        REFRESH_INTERVAL * self.inner.calls.intervals_waited()
-    }
-
-    pub fn has_pending_calls(&self) -> bool {
-        self.inner.calls.are_pending()
-    }
-
-    /// Whether the disk has failed by a hang, and no write or sync has returned an error. It may then be opened again.
-    pub fn has_only_hung(&self) -> bool {
-        self.cause().is_some_and(names_hang) && !self.inner.has_error.load(Ordering::SeqCst)
-    }
-
-    fn count_interval(&self) {
-        if self.inner.calls.count_interval() > INTERVALS_MAX && !self.hangs() {
-            if self.cause().is_none() {
-                let context = format!("{HANG} for {INTERVALS_MAX} seconds");
-                self.set(Error::new(ErrorKind::DiskFailed, context));
-            }
-            self.inner.hangs.cancel();
-        }
-    }
-
-    /// Whether threads may wait for the disk for ever. Nothing else may wait for them then.
-    pub fn hangs(&self) -> bool {
-        self.inner.hangs.is_cancelled()
-    }
-
-    /// Returns the result of `work`, or an error once the disk hangs.
-    pub async fn unless_it_hangs<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
-        tokio::select! {
-            biased;
-            () = self.inner.hangs.cancelled() => {}
-            done = work => return done,
-        }
-        self.check()?;
-        Err(Error::new(ErrorKind::DiskFailed, "the disk does not answer"))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::pin::pin;
-    use std::task::{Context, Waker};
-
-    use crate::disk::health::Poison;
-    use crate::error::{Error, ErrorKind};
-
-    fn has_failed(poison: &Poison) -> bool {
-        pin!(poison.wait()).poll(&mut Context::from_waker(Waker::noop())).is_ready()
-    }
-
-    #[test]
-    fn a_sync_that_fails_after_a_shortage_is_not_forgotten() {
-        let poison = Poison::default();
-        poison.set(Error::new(ErrorKind::Exhausted, "create log"));
-        assert!(poison.check().is_err() && poison.is_curable());
-        poison.set(Error::new(ErrorKind::DiskFailed, "sync extent"));
-        assert!(!poison.is_curable());
-    }
-
-    #[test]
-    fn the_first_cause_stays_and_every_clone_sees_it() {
-        let poison = Poison::default();
-        let other = poison.clone();
-        assert!(other.check().is_ok() && !has_failed(&other));
-        poison.set(Error::new(ErrorKind::DiskFailed, "sync log"));
-        poison.set(Error::new(ErrorKind::DiskFailed, "sync extent"));
-        assert!(has_failed(&other));
-        let error = other.check().expect_err("poisoned");
-        assert_eq!((error.kind, error.to_string()), (ErrorKind::DiskFailed, "disk failed earlier: sync log".into()));
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use crate::env::Environment;
-use crate::error::names_damaged_database;
+use crate::error::DiskFault;
 use crate::id::{BlobId, ChunkId, OwnerKey};
 use crate::log_store::LostLog;
 use crate::rocks::{has_replaced, remove_replaced};
@@ -102,7 +102,7 @@ async fn a_new_database_has_the_promises_and_the_chunks() {
         }
         if name != ".sst" {
             let refused = StorageEngine::open(options.clone(), Environment::real()).await.err().expect("is refused");
-            assert!(names_damaged_database(&refused.to_string()), "{name}: {refused}");
+            assert_eq!(refused.fault(), Some(DiskFault::DamagedDatabase), "{name}: {refused}");
         }
         let lost = [LostLog { group: 1, vote: "vote".into(), promised: "promise".into() }];
         let intent = options.data_dir.join("snapshots/group-1.install");

@@ -2,12 +2,17 @@
 //! Invariant: a batch has changes of logged or of unlogged column families, but not of both, because a crash would keep
 //! only half of it.
 
+use bytes::Bytes;
+
 use super::compactor::Deletes;
+use super::overlay::Change;
 use super::{Changes, ColumnFamily, Durability, Rocks};
 
 pub struct WriteBatch {
     rocks: Rocks,
     changes: Changes,
+    /// The same changes, if the database is read-only.
+    for_overlay: Vec<Change>,
     logged: bool,
     unlogged: bool,
     pub(super) deletes: [Deletes; ColumnFamily::ALL.len()],
@@ -16,17 +21,19 @@ pub struct WriteBatch {
 impl WriteBatch {
     pub(super) fn new(rocks: Rocks) -> Self {
         let changes = rocks.inner.database.changes();
-        Self { rocks, changes, logged: false, unlogged: false, deletes: Default::default() }
+        Self { rocks, changes, for_overlay: Vec::new(), logged: false, unlogged: false, deletes: Default::default() }
     }
 
     pub fn put(&mut self, cf: ColumnFamily, key: &[u8], value: &[u8]) {
         self.mark(cf);
+        self.keep(|| Change::Put { cf, key: key.to_vec(), value: Bytes::copy_from_slice(value) });
         self.rocks.inner.database.put(&mut self.changes, cf, key, value);
     }
 
     pub fn delete(&mut self, cf: ColumnFamily, key: &[u8]) {
         self.mark(cf);
         self.deletes[cf as usize].keys += 1;
+        self.keep(|| Change::Delete { cf, key: key.to_vec() });
         self.rocks.inner.database.delete(&mut self.changes, cf, key);
     }
 
@@ -34,6 +41,7 @@ impl WriteBatch {
     pub fn delete_range(&mut self, cf: ColumnFamily, from: &[u8], to: &[u8]) {
         self.mark(cf);
         self.deletes[cf as usize].has_ranges = true;
+        self.keep(|| Change::DeleteRange { cf, from: from.to_vec(), to: to.to_vec() });
         self.rocks.inner.database.delete_range(&mut self.changes, cf, from, to);
     }
 
@@ -41,6 +49,7 @@ impl WriteBatch {
     pub fn delete_keys(&mut self, cf: ColumnFamily, from: &[u8], to: &[u8], keys: u64) {
         self.mark(cf);
         self.deletes[cf as usize].keys = self.deletes[cf as usize].keys.saturating_add(keys);
+        self.keep(|| Change::DeleteRange { cf, from: from.to_vec(), to: to.to_vec() });
         self.rocks.inner.database.delete_range(&mut self.changes, cf, from, to);
     }
 
@@ -52,13 +61,19 @@ impl WriteBatch {
         self.changes.size_in_bytes()
     }
 
-    pub(super) fn checked(self, durability: Durability) -> Changes {
+    pub(super) fn checked(self, durability: Durability) -> (Changes, Vec<Change>) {
         let wants_log = durability != Durability::Unlogged;
         assert!(
             if wants_log { !self.unlogged } else { !self.logged },
             "{durability:?} write to a family of the other kind"
         );
-        self.changes
+        (self.changes, self.for_overlay)
+    }
+
+    fn keep(&mut self, change: impl FnOnce() -> Change) {
+        if self.rocks.is_degraded() {
+            self.for_overlay.push(change());
+        }
     }
 
     fn mark(&mut self, cf: ColumnFamily) {

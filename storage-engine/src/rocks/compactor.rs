@@ -150,8 +150,11 @@ pub struct Compactor {
 }
 
 impl Compactor {
-    /// Returns `None` for a database in memory.
+    /// Returns `None` for a database that is in memory or read-only.
     pub fn new(rocks: Rocks, disk: Arc<Health>) -> Option<Self> {
+        if rocks.is_degraded() {
+            return None;
+        }
         rocks.inner.database.files()?;
         let (deletes, is_uncounted) = (Default::default(), [true; FAMILIES]);
         Some(Self {

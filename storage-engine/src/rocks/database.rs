@@ -34,6 +34,11 @@ impl Database {
         DB::open_cf_descriptors_read_only(&options.database(), path, options.column_families(), false).map(Self)
     }
 
+    /// Each change has a sequence number, in ascending order.
+    pub fn last_sequence(&self) -> u64 {
+        self.0.latest_sequence_number()
+    }
+
     pub fn changes(&self) -> Changes {
         Changes::default()
     }

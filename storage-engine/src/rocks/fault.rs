@@ -1,22 +1,29 @@
 //! Faults: what an error of RocksDB means: a failed disk, a full one, a shortage of the process, or damage.
 //! Invariant: a failed sync is always a failed disk, whatever its cause.
 
+use super::overlay::{MergedScan, OverlayScan};
 use super::{Rocks, backend};
-use crate::error::{
-    DATABASE_DAMAGED, Error, ErrorKind, Result, names_damaged_database, names_failed_sync, names_shortage,
-};
+use crate::error::{DiskFault, Error, ErrorKind, Result};
+
+/// RocksDB's words before the error of a sync.
+const SYNCS: [&str; 3] = ["While fsync", "While fdatasync", "While sync_file_range"];
+/// The C library's texts for `ENOSPC` and `EDQUOT`.
+const NO_SPACE: [&str; 2] = ["No space left on device", "Disk quota exceeded"];
+/// The same for `EMFILE` and `ENFILE`, `ENOMEM`, and `EAGAIN`.
+const SHORTAGES: [&str; 3] = ["Too many open files", "Cannot allocate memory", "Resource temporarily unavailable"];
 
 pub(super) fn fault(context: &str, source: rocksdb::Error) -> Error {
     Error::new(kind_of(&source.kind(), source.as_ref()), context).with_source(source)
 }
 
-/// The C interface has no sub-codes, so the text decides.
+/// RocksDB's C interface has no sub-codes, so its text decides here. Everything above decides by the result.
 fn kind_of(kind: &rocksdb::ErrorKind, text: &str) -> ErrorKind {
+    let has_any = |phrases: &[&str]| phrases.iter().any(|phrase| text.contains(phrase));
     match kind {
-        rocksdb::ErrorKind::IOError if text.contains("No space left on device") => ErrorKind::Full,
-        _ if names_failed_sync(text) => ErrorKind::DiskFailed,
+        _ if has_any(&SYNCS) => ErrorKind::DiskFailed,
+        _ if has_any(&NO_SPACE) => ErrorKind::Full,
         // Also as `Corruption`, which is what RocksDB calls a file that it cannot open at the start.
-        _ if names_shortage(text) => ErrorKind::Exhausted,
+        _ if has_any(&SHORTAGES) => ErrorKind::Exhausted,
         rocksdb::ErrorKind::IOError => ErrorKind::DiskFailed,
         rocksdb::ErrorKind::Corruption => ErrorKind::Corrupt,
         rocksdb::ErrorKind::NotFound => ErrorKind::NotFound,
@@ -38,10 +45,10 @@ pub(super) fn of_open(source: rocksdb::Error) -> Error {
 
 /// Marks a `Corrupt` error as one of the database.
 pub(crate) fn as_damage(error: Error) -> Error {
-    match error.kind == ErrorKind::Corrupt && !names_damaged_database(&error.to_string()) {
-        true => Error::corrupt(DATABASE_DAMAGED).with_source(error),
-        false => error,
+    if error.kind == ErrorKind::Corrupt && error.fault() != Some(DiskFault::DamagedDatabase) {
+        return Error::damaged_database(ErrorKind::Corrupt, error);
     }
+    error
 }
 
 impl Rocks {
@@ -51,7 +58,7 @@ impl Rocks {
             ErrorKind::Exhausted => self.inner.poison.set(error),
             // A sector that cannot be read is damage, too.
             ErrorKind::Corrupt | ErrorKind::DiskFailed => {
-                let damage = Error::new(error.kind, DATABASE_DAMAGED).with_source(error);
+                let damage = Error::damaged_database(error.kind, error);
                 self.inner.poison.note_damage(&damage);
                 damage
             }
@@ -73,17 +80,23 @@ impl Rocks {
 pub struct Scan<'a> {
     rocks: &'a Rocks,
     entries: backend::Scan<'a>,
+    /// Only while the database is read-only.
+    merged: Option<Box<MergedScan<'a>>>,
 }
 
 impl<'a> Scan<'a> {
-    pub(super) fn new(rocks: &'a Rocks, entries: backend::Scan<'a>) -> Self {
-        Self { rocks, entries }
+    pub(super) fn new(rocks: &'a Rocks, entries: backend::Scan<'a>, overlay: Option<OverlayScan<'a>>) -> Self {
+        Self { rocks, entries, merged: overlay.map(|overlay| Box::new(MergedScan::new(overlay))) }
     }
 
     /// The next key and value, or `None` at the end of the range.
     pub fn next_entry(&mut self) -> Result<Option<(&[u8], &[u8])>> {
         let rocks = self.rocks;
-        self.entries.next_entry().map_err(|error| rocks.read_failed(error))
+        let next = match &mut self.merged {
+            Some(merged) => merged.next_entry(&mut self.entries),
+            None => self.entries.next_entry(),
+        };
+        next.map_err(|error| rocks.read_failed(error))
     }
 }
 
@@ -91,7 +104,7 @@ impl<'a> Scan<'a> {
 mod tests {
     use rocksdb::ErrorKind::{Corruption, IOError};
 
-    use crate::error::ErrorKind::{Corrupt, DiskFailed, Exhausted};
+    use crate::error::ErrorKind::{Corrupt, DiskFailed, Exhausted, Full};
     use crate::rocks::fault::kind_of;
 
     #[test]
@@ -102,6 +115,8 @@ mod tests {
             (IOError, "While appending to file: 000012.log: Cannot allocate memory", Exhausted),
             (IOError, "While fdatasync: 000012.log: Cannot allocate memory", DiskFailed),
             (IOError, "While appending to file: 000012.log: Input/output error", DiskFailed),
+            (IOError, "While appending to file: 000012.log: No space left on device", Full),
+            (IOError, "While fdatasync: 000012.log: No space left on device", DiskFailed),
             (Corruption, "block checksum mismatch", Corrupt),
         ] {
             assert_eq!(kind_of(&kind, text), expected, "{text}");

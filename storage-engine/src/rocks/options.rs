@@ -52,6 +52,10 @@ pub struct RocksOptions {
     pub open_files_max: usize,
     /// The database is on a hard disk. `StorageEngine::open` sets this.
     pub rotates: bool,
+    /// Space that is allocated in advance for the journal. With 0, the database is never opened read-only.
+    pub journal_bytes: u64,
+    /// With less free space than this, besides that for its logs, the database is opened read-only.
+    pub writable_free_bytes: u64,
 }
 
 impl Default for RocksOptions {
@@ -64,6 +68,8 @@ impl Default for RocksOptions {
             background_jobs: 2,
             open_files_max: 1024,
             rotates: false,
+            journal_bytes: 0,
+            writable_free_bytes: 32 * MIB as u64,
         }
     }
 }

@@ -46,7 +46,7 @@ impl KeyRange {
         key >= self.from.as_slice() && self.to.as_deref().is_none_or(|to| key < to)
     }
 
-    fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.to.as_deref().is_some_and(|to| to <= self.from.as_slice())
     }
 

@@ -42,7 +42,19 @@ impl Rocks {
     /// Without files and threads.
     pub fn in_memory(database: MemoryDatabase, poison: Poison) -> Self {
         let (database, activity) = (Database::Memory(database), Default::default());
-        Self { inner: Arc::new(RocksState { database, poison, activity, zeros: None, path: None, _lock: None }) }
+        Self {
+            inner: Arc::new(RocksState {
+                database,
+                poison,
+                activity,
+                zeros: None,
+                degraded: None,
+                has_journal: false,
+                free_bytes_needed: 0,
+                path: None,
+                _lock: None,
+            }),
+        }
     }
 
     /// Returns how long a sync of the log takes in simulated time. `None` for RocksDB, where a sync takes as long as it
@@ -58,6 +70,14 @@ impl Rocks {
 impl Database {
     pub fn open(path: &Path, options: &RocksOptions) -> Result<Self, Error> {
         database::Database::open(path, options).map(Self::Rocks)
+    }
+
+    pub fn open_read_only(path: &Path, options: &RocksOptions) -> Result<Self, Error> {
+        database::Database::open_read_only(path, options).map(Self::Rocks)
+    }
+
+    pub fn last_sequence(&self) -> u64 {
+        self.files().map_or(0, database::Database::last_sequence)
     }
 
     pub fn changes(&self) -> Changes {

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use rocksdb::ReadTier;
 
+use super::overlay::{Lookup, Overlay, OverlayScan, Version};
 use super::{ColumnFamily, Direction, KeyRange, Moment, Rocks, Scan};
 use crate::error::Result;
 use crate::rocks::fault::fault;
@@ -13,6 +14,8 @@ pub struct Snapshot {
     // Must be dropped first, because it releases itself in the database, which `rocks` keeps open.
     moment: Moment<'static>,
     rocks: Rocks,
+    /// The moment in the overlay of a read-only database.
+    version: Version,
     in_memory: bool,
 }
 
@@ -23,7 +26,8 @@ impl Snapshot {
         // until `rocks` is dropped, which is after `moment` (fields are dropped in the order of declaration). The
         // extended lifetime does not leave this struct: `get` copies, and `scan` borrows from `self`.
         let moment: Moment<'static> = unsafe { std::mem::transmute(moment) };
-        Self { moment, rocks, in_memory: false }
+        let version = rocks.overlay().map(Overlay::version).unwrap_or_default();
+        Self { moment, rocks, version, in_memory: false }
     }
 
     /// If set, reads are answered from memory or fail with `WouldBlock`.
@@ -32,17 +36,28 @@ impl Snapshot {
     }
 
     pub fn get(&self, cf: ColumnFamily, key: &[u8]) -> Result<Option<Bytes>> {
+        match self.rocks.overlay().map(|overlay| overlay.get(cf, key, self.version)) {
+            Some(Lookup::Value(value)) => return Ok(Some(value)),
+            Some(Lookup::Deleted) => return Ok(None),
+            Some(Lookup::Unchanged) | None => {}
+        }
         let value = self.rocks.inner.database.get_at(&self.moment, cf, key, self.tier());
         value.map_err(|error| self.rocks.read_failed(fault("read from rocksdb", error)))
     }
 
     pub fn scan(&self, cf: ColumnFamily, range: &KeyRange, direction: Direction) -> Scan<'_> {
-        Scan::new(&self.rocks, self.rocks.inner.database.scan_at(&self.moment, cf, range, direction, self.tier()))
+        let stored = self.rocks.inner.database.scan_at(&self.moment, cf, range, direction, self.tier());
+        Scan::new(&self.rocks, stored, self.scan_changed(cf, range, direction))
     }
 
     /// Scans forward, and pushes nothing out of the block cache. Blocks.
     pub fn scan_past_cache(&self, cf: ColumnFamily, range: &KeyRange) -> Scan<'_> {
-        Scan::new(&self.rocks, self.rocks.inner.database.scan_past_cache_at(&self.moment, cf, range))
+        let stored = self.rocks.inner.database.scan_past_cache_at(&self.moment, cf, range);
+        Scan::new(&self.rocks, stored, self.scan_changed(cf, range, Direction::Forward))
+    }
+
+    fn scan_changed(&self, cf: ColumnFamily, range: &KeyRange, direction: Direction) -> Option<OverlayScan<'_>> {
+        self.rocks.overlay().map(|overlay| overlay.scan(cf, range, direction, self.version))
     }
 
     fn tier(&self) -> ReadTier {

@@ -29,7 +29,7 @@ impl Verification {
         let (rocks, mut bytes) = (&self.rocks, 0);
         while let Some(cf) = ColumnFamily::ALL.get(self.family) {
             let range = KeyRange::starting_at(self.from.clone());
-            let mut scan = Scan::new(rocks, rocks.inner.database.scan_past_cache(*cf, &range));
+            let mut scan = Scan::new(rocks, rocks.inner.database.scan_past_cache(*cf, &range), None);
             while let Some((key, value)) = scan.next_entry()? {
                 if bytes >= bytes_max {
                     self.from = key.to_vec();

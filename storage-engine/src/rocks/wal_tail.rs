@@ -43,7 +43,12 @@ fn cut_file(path: &Path) -> Result<()> {
     let Some(end) = false_header(path)? else { return Ok(()) };
     if !has_only_zeros(path, end).context("read log")? {
         tracing::warn!(path = %path.display(), offset = end, "cut a damaged write-ahead log, and kept a copy of it");
-        std::fs::copy(path, path.with_extension("log.damaged")).context("copy damaged log")?;
+        match std::fs::copy(path, path.with_extension("log.damaged")) {
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                tracing::warn!(path = %path.display(), "the disk has no space for the whole copy");
+            }
+            copied => copied.map(drop).context("copy damaged log")?,
+        }
     }
     let file = File::options().write(true).open(path).context("open damaged log")?;
     file.set_len(end).context("cut damaged log")?;

@@ -76,7 +76,7 @@ pub fn allocate(path: &Path, bytes: u64) {
 /// Takes all free space except what the file system needs for itself.
 pub fn fill(path: &Path) {
     let file = std::fs::File::create(path).unwrap();
-    for bytes in [256 << 20, 16 << 20, 1 << 20] {
+    for bytes in [256 << 20, 16 << 20, 1 << 20, 4 << 10] {
         let mut end = file.metadata().unwrap().len();
         while rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), end, bytes).is_ok() {
             end += bytes;

@@ -6,9 +6,11 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::disks::Place;
-use super::users::Users;
+use super::users::{Users, bucket};
+use crate::durability::disk::{Disk, fill};
 use crate::node::Node;
 use crate::place::wait_until_safe;
+use crate::until::until;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metadata_disks_get_all_groups_and_no_chunks() {
@@ -32,6 +34,36 @@ async fn two_ssds_beside_four_hard_disks_are_a_majority_of_every_group() {
     assert_eq!(status["safety"]["failures_to_tolerate"], 1, "{status}");
     assert_eq!(status["safety"]["code"], "2+1 shards", "{status}");
     assert!(status["warnings"].to_string().contains("With 2 more hard disks"), "{status}");
+}
+
+/// The SSDs are a majority of every group, so no move is committed without them.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn groups_leave_ssds_that_another_program_fills_at_once() {
+    let Some(disk) = Disk::new(3 << 30) else { return };
+    let directory = TempDir::new().unwrap();
+    let mut place = Place::new(&directory, &["a", "b", "c"]);
+    place.data_dirs.extend(["fast-1", "fast-2"].map(|name| disk.path().join(name)));
+    let mut command = place.command();
+    command.env("ONGGI_STORAGE_HDD_DIRS", directory.path()).env("ONGGI_STORAGE_SSD_DIRS", disk.path());
+    command.args(["--set", "cluster.groups=2"]);
+    let node = Node::run(command, &place.data_dirs[0]);
+    let groups_on_ssds = |status: &Value| -> Vec<u64> {
+        let ssds = status["drives"].as_array().unwrap().iter().filter(|disk| disk["kind"] == "ssd");
+        ssds.map(|disk| disk["groups"].as_u64().unwrap()).collect()
+    };
+    node.wait_until("the SSDs have all groups", &["status"], |status| groups_on_ssds(status) == [3, 3]);
+    wait_until_safe(&node);
+    let users = Users::create(&node).await;
+    users.put(&node, "before").await;
+
+    fill(&disk.path().join("filler"));
+    // Every disk follows the system group.
+    node.wait_until("the groups have left", &["status"], |status| groups_on_ssds(status) == [1, 1]);
+    until("uploads are taken", async || {
+        users.client(&node, 0).put_object().bucket(bucket(0)).key("empty").send().await.is_ok()
+    })
+    .await;
+    users.verify(&node, "before").await;
 }
 
 #[test]

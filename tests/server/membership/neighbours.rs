@@ -28,7 +28,7 @@ async fn with_first_disk_filled(count: usize) -> Option<(Node, Users, Vec<Disk>,
     allocate(&disks[0].path().join("ballast"), free.f_bavail * free.f_frsize - (16 << 20));
     wait("the status says so", || {
         let status = node.admin_json(&["status"]);
-        status["safety"]["disks_may_fail"] == 0 && status["warnings"].to_string().contains("too full even for deletes")
+        status["safety"]["disks_may_fail"] == 0 && status["warnings"].to_string().contains("has used up its reserve")
     });
     Some((node, users, disks, directory))
 }
@@ -43,6 +43,10 @@ async fn beside_a_filled_disk_a_second_one_serves_reads_and_refuses_writes_as_fu
         answer.is_ok_and(|put| {
             put.is_err_and(|error| error.raw_response().is_some_and(|raw| raw.status().as_u16() == 507))
         })
+    })
+    .await;
+    until("deletes are taken", async || {
+        users.client(&node, 0).delete_object().bucket(bucket(0)).key("empty").send().await.is_ok()
     })
     .await;
     users.verify(&node, "before").await;

@@ -123,8 +123,8 @@ fn move_groups(
     data: &DataNode,
     rebalancer: Rebalancer,
 ) {
-    let group_mover =
-        GroupMover::new(parts.clone(), has_bytes(parts.groups.clone(), data.backfills()), data.spaces().clone());
+    let has_bytes = has_bytes(parts.groups.clone(), data.backfills());
+    let group_mover = GroupMover::new(parts.clone(), has_bytes, data.spaces().clone(), data.conditions().clone());
     jobs.spawn_resumable("mover", group_mover, GroupMover::run);
     jobs.spawn_resumable("splitter", Splitter::new(parts.clone()), Splitter::run);
     let auto_split = AutoSplit {

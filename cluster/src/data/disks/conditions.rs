@@ -108,6 +108,13 @@ impl Conditions {
         Some(Condition { is_complete: known.is_complete && !state.to_tell.contains_key(&node), ..known })
     }
 
+    /// Returns whether another node reports its replica of `group` as failed, or `None` if it does not answer.
+    pub(crate) fn has_failed_group(&self, node: NodeId, group: GroupId) -> Option<bool> {
+        let is_up = self.parts.peers.is_up(node);
+        let has_failed = self.state.lock().others.get(&node)?.failed_groups.contains(&group);
+        is_up.then_some(has_failed)
+    }
+
     pub fn device(&self) -> Option<Device> {
         self.parts.device
     }
@@ -162,7 +169,7 @@ impl Conditions {
             has_failed: disk.poison().cause().is_some(),
             is_complete: !repairs.has_needed_jobs() && compared == Some(self.doubts()),
             damaged_volumes: damaged.into_iter().collect(),
-            failed_groups: match disk.poison().damage().is_some() || disk.admit(WriteFor::Changing).is_err() {
+            failed_groups: match disk.poison().damage().is_some() || disk.admit(WriteFor::Replicating).is_err() {
                 true => map.groups().chain([GroupId::SYSTEM]).collect(),
                 false => states.failed(),
             },

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::step::{Progress, Seen, Step, next_step};
 use crate::blocking;
 use crate::client::placement::Placement;
-use crate::data::DiskSpaces;
+use crate::data::{Conditions, DiskSpaces};
 use crate::error::{Error, ErrorKind, Result};
 use crate::id::{GroupId, HostId, NodeId};
 use crate::metadata::command::Change;
@@ -50,13 +50,14 @@ pub struct GroupMover {
     parts: Parts,
     has_bytes: HasBytes,
     spaces: DiskSpaces,
+    conditions: Conditions,
     /// The planned leader of each group, and the placement for which it was planned.
     leaders: Option<(Arc<Placement>, Leaders)>,
 }
 
 impl GroupMover {
-    pub fn new(parts: Parts, has_bytes: HasBytes, spaces: DiskSpaces) -> Self {
-        Self { parts, has_bytes, spaces, leaders: None }
+    pub fn new(parts: Parts, has_bytes: HasBytes, spaces: DiskSpaces, conditions: Conditions) -> Self {
+        Self { parts, has_bytes, spaces, conditions, leaders: None }
     }
 
     /// Runs until dropped.
@@ -65,6 +66,7 @@ impl GroupMover {
         let mut full_since: Option<Instant> = None;
         loop {
             let placement = self.parts.placement.now();
+            self.note_reserves(&placement);
             let led = self.parts.groups.all().into_iter().filter(|group| group.is_leader());
             let due: Vec<Arc<Group>> = led.filter(|group| !self.is_there(group, &placement)).collect();
             // This node may become the leader of a group that another one leads at the moment.
@@ -185,6 +187,16 @@ impl GroupMover {
         for error in join_all(handed_over).await.into_iter().filter_map(Result::err) {
             tracing::debug!(%error, "this node should not lead, but a group could not be handed over");
         }
+    }
+
+    /// A disk that has used up its reserve reports all its replicas as failed. So does one with a damaged database, which
+    /// its free space tells apart.
+    fn note_reserves(&self, placement: &Placement) {
+        let reserve = |node: &NodeId| {
+            let has_failed_replicas = self.conditions.has_failed_group(*node, GroupId::SYSTEM)?;
+            Some((*node, !(has_failed_replicas && self.is_full(*node))))
+        };
+        self.parts.groups.note_reserves(placement.nodes.keys().filter_map(reserve).collect());
     }
 
     fn is_full(&self, node: NodeId) -> bool {

@@ -117,11 +117,7 @@ impl IntoResponse for RouteError {
             Self::Other(error) if error.status == StatusCode::UNAUTHORIZED => {
                 access::fails_with(error.code);
                 // Both make an SDK use its refresh token, if it has one.
-                let tag = tag(if error.message.contains("expired") {
-                    "expired_access_token"
-                } else {
-                    "invalid_access_token"
-                });
+                let tag = tag(if error.is_expired_token { "expired_access_token" } else { "invalid_access_token" });
                 let body = Json(json!({ "error_summary": summary(&tag), "error": tag }));
                 (StatusCode::UNAUTHORIZED, body).into_response()
             }

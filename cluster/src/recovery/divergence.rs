@@ -1,0 +1,42 @@
+//! Finds disks that have gone on alone, each without the other, so that a group has two histories (split brain).
+//! Invariant: only committed entries that contradict each other count, so a disk that is merely behind is never reported.
+
+use onggi_storage_engine::StorageEngine;
+
+use super::report::{DiskReport, ReplicaReport};
+use crate::error::Result;
+use crate::id::GroupId;
+use crate::raft::StoredReplica;
+
+/// Takes the report and the engine of two disks whose nodes are stopped.
+pub async fn have_diverged(one: (&DiskReport, &StorageEngine), other: (&DiskReport, &StorageEngine)) -> Result<bool> {
+    let has_voter = |replica: &ReplicaReport, node: u64| replica.voters.iter().any(|voters| voters.contains(&node));
+    for ours in &one.0.replicas {
+        let Some(theirs) = other.0.replica(ours.group) else { continue };
+        // This spares the usual start from reading any log.
+        if has_voter(ours, other.0.node) || has_voter(theirs, one.0.node) {
+            continue;
+        }
+        let group = GroupId(ours.group);
+        if contradicts(one.1, other.1, group).await? || contradicts(other.1, one.1, group).await? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Whether `longer` has committed at least as many entries as `shorter`, but not the last of those.
+async fn contradicts(longer: &StorageEngine, shorter: &StorageEngine, group: GroupId) -> Result<bool> {
+    let Some(end) = StoredReplica::committed(longer, group).await? else { return Ok(false) };
+    let Some(last) = StoredReplica::committed(shorter, group).await? else { return Ok(false) };
+    if last.index >= end.index {
+        return Ok(last.index == end.index && last != end);
+    }
+    // Terms never fall along a log.
+    if last > end {
+        return Ok(true);
+    }
+    // After a crash during the install of a snapshot, the log is older than the state, and may have discarded entries.
+    let is_log_current = StoredReplica::entry_at(longer, group, end.index).await? == Some(end);
+    Ok(is_log_current && StoredReplica::entry_at(longer, group, last.index).await?.is_some_and(|entry| entry != last))
+}

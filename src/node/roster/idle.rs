@@ -1,0 +1,64 @@
+//! Why a data directory is not in use: a sentence for the operator, and the fault that recovery decides by.
+
+use onggi_storage_engine::disk::Poison;
+use onggi_storage_engine::error::{DiskFault, Error, ErrorKind};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Idle {
+    pub why: String,
+    pub fault: Option<DiskFault>,
+}
+
+impl Idle {
+    /// Returns a reason that `healer` does nothing about.
+    pub fn new(why: impl Into<String>) -> Self {
+        Self { why: why.into(), fault: None }
+    }
+
+    /// Whether `healer` brings the disk back.
+    pub fn is_recoverable(&self) -> bool {
+        matches!(self.fault, Some(DiskFault::Shortage | DiskFault::NoSpace | DiskFault::DamagedDatabase))
+    }
+}
+
+impl From<&anyhow::Error> for Idle {
+    fn from(error: &anyhow::Error) -> Self {
+        Self { why: format!("{error:#}"), fault: fault_of(error) }
+    }
+}
+
+pub fn fault_of(error: &anyhow::Error) -> Option<DiskFault> {
+    DiskFault::find(error.as_ref())
+}
+
+/// Gives `error` the fault that the disk has met. Raft passes on only the text of the errors that stop it.
+pub fn with_fault_of_disk(error: anyhow::Error, poison: &Poison) -> anyhow::Error {
+    let damage = poison.damage().and_then(Error::fault);
+    let cause = if poison.is_curable() { poison.fault() } else { None };
+    match cause.or(damage) {
+        Some(fault) => Error::new(ErrorKind::Internal, format!("{error:#}")).with_fault(fault).into(),
+        None => error,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use anyhow::anyhow;
+
+    use super::*;
+
+    #[test]
+    fn the_cause_decides_and_not_the_name_of_a_directory() {
+        let no_space = Error::io("write to rocksdb", std::io::ErrorKind::StorageFull.into());
+        let through_the_cluster = anyhow!(onggi_cluster::Error::from(no_space.clone())).context("open the disk");
+        assert_eq!(Idle::from(&through_the_cluster).fault, Some(DiskFault::NoSpace));
+
+        let text_only = || anyhow!("open /mnt/the database is damaged: Too many open files");
+        let poison = Poison::default();
+        assert!(!Idle::from(&with_fault_of_disk(text_only(), &poison)).is_recoverable());
+        poison.set(no_space);
+        assert!(Idle::from(&with_fault_of_disk(text_only(), &poison)).is_recoverable());
+        poison.set(Error::new(ErrorKind::DiskFailed, "sync extent"));
+        assert!(!Idle::from(&with_fault_of_disk(text_only(), &poison)).is_recoverable());
+    }
+}

@@ -1,0 +1,200 @@
+//! Poison: marks a disk after a write or sync that failed, or does not end. All stores on the disk share it.
+//! Invariant: once set, it stays until the engine is dropped. After a failed fsync, the kernel may have dropped the dirty
+//! pages, and report success the next time, so only the operator's restart may open the disk again. A shortage of the
+//! process, a lack of space, or damage in the database says nothing against the disk (`is_curable`), and a hang loses no
+//! page.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+
+use crate::disk::calls::{Activity, Calls, Pending};
+use crate::disk::health::REFRESH_INTERVAL;
+use crate::disk::threads::{Threads, Turn, Work};
+use crate::error::{DiskFault, Error, ErrorKind, Result};
+
+/// A write or sync that the disk has not ended after so many intervals never will. They are counted, because time also
+/// passes while the process is suspended.
+const INTERVALS_MAX: u32 = 30;
+
+#[derive(Clone, Default)]
+pub struct Poison {
+    inner: Arc<PoisonState>,
+}
+
+#[derive(Default)]
+struct PoisonState {
+    cause: OnceLock<Error>,
+    has_cause: CancellationToken,
+    /// Set by any cause that is the disk's own, even after another one.
+    is_fault_of_disk: AtomicBool,
+    damage: OnceLock<Error>,
+    /// Set by any cause that is the disk's own, except for a hang.
+    has_error: AtomicBool,
+    calls: Calls,
+    threads: Threads,
+    hangs: CancellationToken,
+}
+
+impl Poison {
+    /// Must be called before every write, and again before a write is acknowledged.
+    pub fn check(&self) -> Result<()> {
+        match self.inner.cause.get() {
+            None => Ok(()),
+            Some(cause) => Err(Error::new(ErrorKind::DiskFailed, "disk failed earlier").with_source(cause.clone())),
+        }
+    }
+
+    /// Marks the disk, and returns the error to be passed on. Only the first cause is kept and logged.
+    pub fn set(&self, cause: Error) -> Error {
+        let is_curable = match cause.fault() {
+            Some(DiskFault::Shortage | DiskFault::NoSpace) => true,
+            Some(DiskFault::DamagedDatabase) => cause.kind == ErrorKind::Corrupt,
+            Some(DiskFault::Hang | DiskFault::Locked) | None => false,
+        };
+        self.inner.is_fault_of_disk.fetch_or(!is_curable, Ordering::SeqCst);
+        self.inner.has_error.fetch_or(!is_curable && cause.fault() != Some(DiskFault::Hang), Ordering::SeqCst);
+        if self.inner.cause.set(cause.clone()).is_ok() {
+            match is_curable {
+                true => tracing::warn!(error = %cause, "the disk takes no writes until it is opened again"),
+                false => tracing::error!(error = %cause, "a disk failed and takes no more writes"),
+            }
+            self.inner.has_cause.cancel();
+        }
+        cause
+    }
+
+    /// Returns `false` once the disk itself has failed. Until then, it may be closed and opened again.
+    pub fn is_curable(&self) -> bool {
+        !self.inner.is_fault_of_disk.load(Ordering::SeqCst)
+    }
+
+    /// Notes damage in the database. This stops no write, because the disk may have the only copy of the rest.
+    pub(crate) fn note_damage(&self, damage: &Error) {
+        if self.inner.damage.set(damage.clone()).is_ok() {
+            tracing::error!(error = %damage, "a database is damaged");
+        }
+    }
+
+    /// Notes that the database lacks records for good, because of `cause`. Returns the error to be passed on.
+    pub fn note_lost_records(&self, cause: Error) -> Error {
+        let damage = Error::damaged_database(ErrorKind::Corrupt, cause);
+        self.note_damage(&damage);
+        damage
+    }
+
+    /// Returns the first damage that was met in the database.
+    pub fn damage(&self) -> Option<&Error> {
+        self.inner.damage.get()
+    }
+
+    /// Returns when the disk has failed.
+    pub async fn wait(&self) {
+        self.inner.has_cause.cancelled().await;
+    }
+
+    pub fn cause(&self) -> Option<&Error> {
+        self.inner.cause.get()
+    }
+
+    /// Returns the fault of the first cause.
+    pub fn fault(&self) -> Option<DiskFault> {
+        self.cause().and_then(Error::fault)
+    }
+
+    /// Must be held during each write and sync that somebody waits for. The disk has failed if one takes too long.
+    pub fn pending(&self) -> Pending<'_> {
+        self.inner.calls.begin(true)
+    }
+
+    /// Like `pending`, for a read, which may take any time.
+    pub fn reading(&self) -> Pending<'_> {
+        self.inner.calls.begin(false)
+    }
+
+    /// Waits until one more thread may do such work on this disk.
+    pub async fn turn(&self, work: Work) -> Turn {
+        self.inner.threads.turn(work).await
+    }
+
+    /// Returns what the disk did since the last call. Only one task may call this, at regular intervals.
+    pub fn sample(&self) -> Activity {
+        self.inner.calls.sample()
+    }
+
+    /// Returns for how long the oldest write or sync has been waiting. Always 0 on the only disk.
+    pub fn write_wait(&self) -> Duration {
+        REFRESH_INTERVAL * self.inner.calls.intervals_waited()
+    }
+
+    pub fn has_pending_calls(&self) -> bool {
+        self.inner.calls.are_pending()
+    }
+
+    /// Whether the disk has failed by a hang, and no write or sync has returned an error. It may then be opened again.
+    pub fn has_only_hung(&self) -> bool {
+        self.fault() == Some(DiskFault::Hang) && !self.inner.has_error.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn count_interval(&self) {
+        if self.inner.calls.count_interval() > INTERVALS_MAX && !self.hangs() {
+            if self.cause().is_none() {
+                let context = format!("the disk has not ended a write or sync for {INTERVALS_MAX} seconds");
+                self.set(Error::new(ErrorKind::DiskFailed, context).with_fault(DiskFault::Hang));
+            }
+            self.inner.hangs.cancel();
+        }
+    }
+
+    /// Whether threads may wait for the disk for ever. Nothing else may wait for them then.
+    pub fn hangs(&self) -> bool {
+        self.inner.hangs.is_cancelled()
+    }
+
+    /// Returns the result of `work`, or an error once the disk hangs.
+    pub async fn unless_it_hangs<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        tokio::select! {
+            biased;
+            () = self.inner.hangs.cancelled() => {}
+            done = work => return done,
+        }
+        self.check()?;
+        Err(Error::new(ErrorKind::DiskFailed, "the disk does not answer"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
+    use crate::disk::Poison;
+    use crate::error::{Error, ErrorKind};
+
+    fn has_failed(poison: &Poison) -> bool {
+        pin!(poison.wait()).poll(&mut Context::from_waker(Waker::noop())).is_ready()
+    }
+
+    #[test]
+    fn a_sync_that_fails_after_a_shortage_is_not_forgotten() {
+        let poison = Poison::default();
+        poison.set(Error::new(ErrorKind::Exhausted, "create log"));
+        assert!(poison.check().is_err() && poison.is_curable());
+        poison.set(Error::new(ErrorKind::DiskFailed, "sync extent"));
+        assert!(!poison.is_curable());
+    }
+
+    #[test]
+    fn the_first_cause_stays_and_every_clone_sees_it() {
+        let poison = Poison::default();
+        let other = poison.clone();
+        assert!(other.check().is_ok() && !has_failed(&other));
+        poison.set(Error::new(ErrorKind::DiskFailed, "sync log"));
+        poison.set(Error::new(ErrorKind::DiskFailed, "sync extent"));
+        assert!(has_failed(&other));
+        let error = other.check().expect_err("poisoned");
+        assert_eq!((error.kind, error.to_string()), (ErrorKind::DiskFailed, "disk failed earlier: sync log".into()));
+    }
+}

@@ -1,0 +1,177 @@
+//! Opens the database: writable if the disk has the space for that, and otherwise read-only, with a journal and an overlay
+//! (docs/internals/storage.md).
+//! Invariant: the journal is emptied only when its batches are synced in the write-ahead log, and before anything else is
+//! written. Repeating them after a crash therefore changes nothing.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::compactor::Activity;
+use super::journal::{self, Contents, Journal};
+use super::overlay::{Change, Overlay};
+use super::wal_zeros::WalZeros;
+use super::{Database, Durability, Rocks, RocksOptions, RocksState, as_damage, fault, wal_tail};
+use crate::disk::{JournalSpace, Poison};
+use crate::env::{FileSystem, ProcessLock, RealDisk};
+use crate::error::{Context, Error, ErrorKind, Result};
+
+/// The files that RocksDB creates when it opens, and at its first flush.
+const FREE_INODES_MIN: u64 = 32;
+
+/// What takes the writes while the database is read-only.
+pub(super) struct Degraded {
+    pub overlay: Overlay,
+    pub journal: Journal,
+    /// Keeps the batches in the same order in both.
+    order: Mutex<()>,
+}
+
+impl Degraded {
+    pub fn write(&self, changes: Vec<Change>, durability: Durability) -> Result<()> {
+        if durability == Durability::Unlogged {
+            self.overlay.apply(changes);
+            return Ok(());
+        }
+        let _order = self.order.lock();
+        self.journal.append(&changes)?;
+        self.overlay.apply(changes);
+        Ok(())
+    }
+}
+
+impl Rocks {
+    pub fn open(path: &Path, options: &RocksOptions, poison: Poison) -> Result<Self> {
+        Self::open_holding(path, options, poison, None)
+    }
+
+    pub(crate) fn open_holding(
+        path: &Path,
+        options: &RocksOptions,
+        poison: Poison,
+        lock: Option<Arc<ProcessLock>>,
+    ) -> Result<Self> {
+        wal_tail::cut(path)?;
+        let contents = Contents::read(path).map_err(as_damage)?;
+        // Without a write-ahead log there is no database yet.
+        let logs = write_ahead_logs(path)?;
+        let overwrites_in_place = || !RealDisk.copies_on_write(path);
+        let allocate_journal = || {
+            let is_wanted = options.journal_bytes > 0 && overwrites_in_place();
+            is_wanted.then(|| journal::allocate(path, options.journal_bytes)).flatten()
+        };
+        // Opening writes the logs to tables, and so does the first flush with the journal's batches.
+        let log_bytes: u64 = logs.iter().filter_map(|log| log.metadata().ok()).map(|metadata| metadata.len()).sum();
+        let free_bytes_needed = options.writable_free_bytes.saturating_add(2 * (log_bytes + contents.bytes()));
+        let capacity = if logs.is_empty() { None } else { allocate_journal() };
+        let writable = match capacity {
+            Some(_) if !has_space(path, free_bytes_needed) => Err(Error::new(ErrorKind::Full, "the disk is full")),
+            _ => open_writable(path, options, &contents),
+        };
+        let (database, degraded) = match (writable, capacity) {
+            (Err(error), Some(capacity)) if error.kind == ErrorKind::Full => {
+                let (database, degraded) = open_degraded(path, options, contents, capacity)?;
+                tracing::warn!(
+                    path = %path.display(),
+                    free_bytes_needed,
+                    "the disk is too full to write its database; it serves reads and deletes until it has space again"
+                );
+                (database, Some(degraded))
+            }
+            (writable, _) => (writable?, None),
+        };
+        let wants_zeros = options.rotates && degraded.is_none() && overwrites_in_place();
+        let state = RocksState {
+            database,
+            poison,
+            activity: Activity::default(),
+            zeros: wants_zeros.then(|| Mutex::new(WalZeros::new(path))),
+            has_journal: degraded.is_some() || allocate_journal().is_some(),
+            degraded,
+            free_bytes_needed,
+            path: Some(path.to_owned()),
+            _lock: lock,
+        };
+        Ok(Self { inner: Arc::new(state) })
+    }
+
+    /// Whether the database was opened read-only for lack of space. Writes work, but nothing can be flushed.
+    pub fn is_degraded(&self) -> bool {
+        self.inner.degraded.is_some()
+    }
+
+    /// Whether the disk has the space that opening the database writable needed when it was opened. Blocks.
+    pub(crate) fn has_space_to_open(&self) -> bool {
+        self.inner.path.as_ref().is_some_and(|path| has_space(path, self.inner.free_bytes_needed))
+    }
+
+    pub(crate) fn journal_space(&self) -> Option<JournalSpace> {
+        match &self.inner.degraded {
+            Some(degraded) => Some(JournalSpace::InUse(degraded.journal.free_bytes())),
+            None => self.inner.has_journal.then_some(JournalSpace::Standby),
+        }
+    }
+}
+
+fn open_writable(path: &Path, options: &RocksOptions, contents: &Contents) -> Result<Database> {
+    let database = Database::open(path, options).map_err(fault::of_open)?;
+    if contents.base_sequence.is_none() {
+        return Ok(database);
+    }
+    check_base(&database, contents)?;
+    let failed = |error| fault::fault("move the journal into rocksdb", error);
+    for batch in &contents.batches {
+        let mut changes = database.changes();
+        for change in batch {
+            match change {
+                Change::Put { cf, key, value } => database.put(&mut changes, *cf, key, value),
+                Change::Delete { cf, key } => database.delete(&mut changes, *cf, key),
+                Change::DeleteRange { cf, from, to } => database.delete_range(&mut changes, *cf, from, to),
+            }
+        }
+        database.write(changes, true).map_err(failed)?;
+    }
+    database.sync_log().map_err(failed)?;
+    journal::clear(path)?;
+    Ok(database)
+}
+
+fn open_degraded(
+    path: &Path,
+    options: &RocksOptions,
+    contents: Contents,
+    capacity: u64,
+) -> Result<(Database, Degraded)> {
+    // After a kill, their ends may be in the page cache only, and the journal is about to build on them.
+    for log in write_ahead_logs(path)? {
+        File::open(log).context("open write-ahead log")?.sync_data().map_err(journal::failed_sync)?;
+    }
+    let database = Database::open_read_only(path, options).map_err(fault::of_open)?;
+    check_base(&database, &contents)?;
+    let journal = Journal::open(path, &contents, capacity, database.last_sequence())?;
+    let overlay = Overlay::default();
+    contents.batches.into_iter().for_each(|batch| overlay.apply(batch));
+    Ok((database, Degraded { overlay, journal, order: Mutex::default() }))
+}
+
+/// The journal's later rounds would hide from the sync mark that the write-ahead log has lost its end.
+fn check_base(database: &Database, contents: &Contents) -> Result<()> {
+    if contents.base_sequence.is_some_and(|base| database.last_sequence() < base) {
+        return Err(as_damage(Error::corrupt("the write-ahead log ends before the journal begins")));
+    }
+    Ok(())
+}
+
+fn write_ahead_logs(directory: &Path) -> Result<Vec<PathBuf>> {
+    let mut paths =
+        if directory.is_dir() { RealDisk.list(directory).context("list rocksdb directory")? } else { Vec::new() };
+    paths.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
+    Ok(paths)
+}
+
+fn has_space(directory: &Path, bytes: u64) -> bool {
+    let has_inodes = RealDisk.free_inodes(directory).ok().flatten().is_none_or(|free| free >= FREE_INODES_MIN);
+    has_inodes && RealDisk.free_bytes(directory).is_ok_and(|free| free >= bytes)
+}
