@@ -1,0 +1,280 @@
+//! Fills the tables of buckets and of their replication.
+
+use onggi_cluster::client::bucket_steps::NewBucket;
+use onggi_cluster::id::{BucketId, OwnerKey, UploadId, UserId, VersionId};
+use onggi_cluster::metadata::backup::{RestoreOwner, StoredRow};
+use onggi_cluster::metadata::bucket::{BucketSetting, Versioning};
+use onggi_cluster::metadata::command::Change;
+use onggi_cluster::metadata::key::OwnerSpace;
+use onggi_cluster::metadata::lifecycle::{Expiration, LifecycleFilter, LifecycleRecord, LifecycleRule, SetLifecycle};
+use onggi_cluster::metadata::notification::{NotificationRecord, NotificationRule, SetNotifications};
+use onggi_cluster::metadata::object::ObjectHeaders;
+use onggi_cluster::metadata::object::alias::VersionAlias;
+use onggi_cluster::metadata::object::command::{DeleteObject, PutObject, VersionSelector, WriteCondition};
+use onggi_cluster::metadata::object::import::{Origin, OriginId};
+use onggi_cluster::metadata::object::lock::ObjectLock;
+use onggi_cluster::metadata::outcome::{Outcome, Refusal};
+use onggi_cluster::metadata::owner_change::OwnerChange;
+use onggi_cluster::metadata::region::{MirrorBucket, MirroredSettings};
+use onggi_cluster::metadata::replication::{
+    Destination, DestinationId, RefillOutbox, ReplicaTags, ReplicationRule, RuleFilter, SetReplicaTags, SetReplication,
+    SettleOutbox, Settled, Settlement,
+};
+use onggi_cluster::metadata::system_change::SystemChange;
+use onggi_cluster::metadata::testing::put_object;
+use onggi_cluster::metadata::upload::{CompleteUpload, NewPart, PartReference};
+use onggi_cluster::metadata::usage::UsageRecord;
+use onggi_storage_engine::format::Record;
+
+use crate::accounts::TARGET;
+use crate::store::{LARGE, SMALL, Store};
+
+/// The bucket that the other region gets.
+pub const REPLICATED: &str = "replicated";
+/// A bucket with other buckets of its owner on both sides.
+pub const BOUNDARY: &str = "waiting";
+
+const DAY_MS: u64 = 86_400_000;
+
+/// What keeps the buckets' owner from being deleted without a trace.
+pub struct Obstacles {
+    user: UserId,
+    locked: BucketId,
+    held: VersionId,
+    dropped: BucketId,
+}
+
+impl Obstacles {
+    pub async fn allow_deletion(self, store: &Store) {
+        let Self { user, locked, held, dropped } = self;
+        let release = OwnerChange::SetLegalHold { bucket: locked, key: "z".to_owned(), version: held, is_on: false };
+        store.commit(user.key_of(locked), release).await;
+        store.commit_system(SystemChange::MarkDropped { user, bucket: dropped }).await;
+    }
+}
+
+pub async fn fill(store: &Store, user: UserId) -> Obstacles {
+    fill_replicated(&Bucket::create(store, user, REPLICATED, false).await).await;
+    fill_plain(&Bucket::create(store, user, "plain", false).await).await;
+    fill_waiting(&Bucket::create(store, user, BOUNDARY, false).await).await;
+    fill_destination(&Bucket::create(store, user, "destination", false).await).await;
+    let locked = Bucket::create(store, user, "locked", true).await;
+    let held = fill_lock_check(&locked).await;
+    let dropped = Bucket::create(store, user, "dropped", false).await;
+    drop_with_history(&dropped).await;
+    Obstacles { user, locked: locked.id, held, dropped: dropped.id }
+}
+
+async fn fill_replicated(bucket: &Bucket<'_>) {
+    let user = bucket.user;
+    let policy = format!(
+        r#"{{"Version": "2012-10-17", "Statement": [
+            {{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::{REPLICATED}/*"}}]}}"#
+    );
+    bucket.set(BucketSetting::Policy(policy)).await;
+    bucket.set(BucketSetting::Tags(vec![("team".to_owned(), "sales".to_owned())])).await;
+    let rule = LifecycleRule {
+        id: "after a year".to_owned(),
+        enabled: true,
+        filter: LifecycleFilter::default(),
+        expiration: Some(Expiration::Days(365)),
+        noncurrent: None,
+        upload_days: None,
+    };
+    let lifecycle = LifecycleRecord { rules: vec![rule], ..LifecycleRecord::default() };
+    bucket.commit(OwnerChange::SetLifecycle(SetLifecycle { bucket: bucket.id, lifecycle })).await;
+    bucket.store.commit_system(SystemChange::MarkLifecycle { user, bucket: bucket.id, has_changed: true }).await;
+    bucket.replicate_to("other").await;
+    bucket.mark_replicated().await;
+
+    bucket.put("kiln", LARGE).await;
+    bucket.put("kiln", SMALL).await;
+    bucket.put("deleted", SMALL).await;
+    bucket.delete("deleted", VersionSelector::Latest, 1).await;
+    let part = bucket.begin_upload("in parts", UploadId([1; 16])).await;
+    let complete = CompleteUpload {
+        bucket: bucket.id,
+        key: "in parts".to_owned(),
+        upload: UploadId([1; 16]),
+        condition: WriteCondition::None,
+        parts: vec![part],
+        checksum: None,
+        checksum_type: None,
+        expected_bytes: None,
+        random: 1,
+    };
+    bucket.commit(OwnerChange::CompleteUpload(complete)).await;
+    let modified_ms = bucket.store.now_ms() - DAY_MS;
+    let id = OriginId::Alias(VersionAlias([5; 16]));
+    let origin = Origin { version: VersionId::new(modified_ms << 16, 1), modified_ms, id };
+    bucket.commit(OwnerChange::ImportMarker { bucket: bucket.id, key: "kiln".to_owned(), origin }).await;
+}
+
+async fn fill_plain(bucket: &Bucket<'_>) {
+    bucket.store.admin(&["bucket", "limit", "plain", "--requests", "1000"]);
+    let rule = NotificationRule {
+        id: "new objects".to_owned(),
+        arn: format!("arn:minio:sqs::{TARGET}:webhook"),
+        events: vec!["s3:ObjectCreated:*".to_owned()],
+        prefix: None,
+        suffix: None,
+    };
+    let notifications = NotificationRecord { rules: vec![rule] };
+    bucket.commit(OwnerChange::SetNotifications(SetNotifications { bucket: bucket.id, notifications })).await;
+    bucket.store.commit_system(SystemChange::MarkNotified { user: bucket.user }).await;
+    bucket.begin_upload("unfinished", UploadId([2; 16])).await;
+    bucket.put("draft", LARGE).await;
+    let rename = OwnerChange::RenameObjectOnce {
+        token: "once".to_owned(),
+        bucket: bucket.id,
+        source: "draft".to_owned(),
+        target: "report".to_owned(),
+        source_condition: WriteCondition::None,
+        target_condition: WriteCondition::None,
+        random: 1,
+    };
+    bucket.commit(rename).await;
+    // The null version becomes an older one, and a delete marker becomes the latest version again.
+    bucket.set(BucketSetting::Versioning(Versioning::Enabled)).await;
+    bucket.delete("report", VersionSelector::Latest, 1).await;
+    let newest = bucket.put("report", SMALL).await;
+    bucket.delete("report", VersionSelector::Id(newest), 1).await;
+}
+
+/// Versions wait for a region that the cluster does not know.
+async fn fill_waiting(bucket: &Bucket<'_>) {
+    bucket.replicate_to("nowhere").await;
+    bucket.put("waits", LARGE).await;
+    let clock = bucket.put("given up", SMALL).await.clock();
+    let result = Settlement::GivenUp { reason: "it cannot be read".to_owned() };
+    let settled = vec![Settled { destination: DestinationId(1), clock, result }];
+    bucket.commit(OwnerChange::SettleOutbox(SettleOutbox { bucket: bucket.id, settled, refusal: None })).await;
+    bucket.mark_replicated().await;
+}
+
+/// The resync stays unfinished, because the bucket is not marked.
+async fn fill_destination(bucket: &Bucket<'_>) {
+    let mirror = MirrorBucket { bucket: bucket.id, settings: MirroredSettings::default(), digest: [6; 32] };
+    bucket.commit(OwnerChange::MirrorBucket(mirror)).await;
+    let clock = bucket.store.now_ms() << 16;
+    let tags = ReplicaTags { clock, tags: vec![("came".to_owned(), "first".to_owned())] };
+    let set = SetReplicaTags { bucket: bucket.id, key: "late".to_owned(), version: VersionId::new(clock, 1), tags };
+    bucket.commit(OwnerChange::SetReplicaTags(set)).await;
+    bucket.replicate_to("nowhere").await;
+    let refill = RefillOutbox::Begin { destination: DestinationId(1), with_replicas: false };
+    bucket.commit(OwnerChange::RefillOutbox { bucket: bucket.id, refill }).await;
+}
+
+/// Tries to drop a bucket whose locked version comes after more versions than one command checks. Returns that version.
+async fn fill_lock_check(bucket: &Bucket<'_>) -> VersionId {
+    for _ in 0..10 {
+        bucket.delete("m", VersionSelector::Latest, 1_000).await;
+    }
+    let held = bucket.put("z", SMALL).await;
+    bucket.put("z", SMALL).await;
+    bucket
+        .commit(OwnerChange::SetLegalHold { bucket: bucket.id, key: "z".to_owned(), version: held, is_on: true })
+        .await;
+    bucket.store.commit_system(SystemChange::MarkDropped { user: bucket.user, bucket: bucket.id }).await;
+    let drop = Change::Owner { owner: bucket.owner, change: OwnerChange::DropBucket { bucket: bucket.id } };
+    let outcome = bucket.store.cluster.metadata().commit(drop).await.unwrap();
+    assert_eq!(outcome, Outcome::Refused(Refusal::VersionLocked));
+    held
+}
+
+/// The bucket's rows stay, because it is not marked as dropped.
+async fn drop_with_history(bucket: &Bucket<'_>) {
+    // No command can be dated yesterday, so the bucket's past is written as a restore would write it.
+    let yesterday = bucket.store.now_ms() / DAY_MS - 1;
+    let usage = UsageRecord { first_day: yesterday, last_day: yesterday, buckets: vec![(bucket.id, 1_000)] };
+    let rows = vec![StoredRow { key: OwnerSpace(bucket.owner).usage(0).into(), value: usage.to_bytes() }];
+    let change = OwnerChange::Restore(RestoreOwner::RestoreRows { rows, payloads: Vec::new(), clock: 0 });
+    bucket.commit(change).await;
+    bucket.commit(OwnerChange::DropBucket { bucket: bucket.id }).await;
+    let named = bucket.store.read_system(|view| onggi_cluster::metadata::bucket::query::bucket_name(view, "dropped"));
+    let reservation = named.await.unwrap().reservation;
+    bucket.store.commit_system(SystemChange::ReleaseBucketName { name: "dropped".to_owned(), reservation }).await;
+}
+
+struct Bucket<'s> {
+    store: &'s Store,
+    user: UserId,
+    owner: OwnerKey,
+    id: BucketId,
+    name: &'static str,
+}
+
+impl<'s> Bucket<'s> {
+    async fn create(store: &'s Store, user: UserId, name: &'static str, object_lock: bool) -> Self {
+        let new = NewBucket { object_lock, ..NewBucket::default() };
+        let created = store.cluster.metadata().create_bucket_with(user, name.to_owned(), new).await.unwrap();
+        let Outcome::BucketCreated { bucket: id } = created else { panic!("{created:?}") };
+        Self { store, user, owner: user.key_of(id), id, name }
+    }
+
+    async fn commit(&self, change: OwnerChange) -> Outcome {
+        self.store.commit(self.owner, change).await
+    }
+
+    async fn set(&self, setting: BucketSetting) {
+        self.commit(OwnerChange::SetBucketSetting { bucket: self.id, setting }).await;
+    }
+
+    async fn put(&self, key: &str, bytes: usize) -> VersionId {
+        let (content, etag) = self.store.body(self.owner, bytes).await;
+        let tags = vec![("size".to_owned(), bytes.to_string())];
+        let put = PutObject { content, etag, tags, quota_bytes: Some(1 << 30), ..put_object(self.id, key) };
+        match self.commit(OwnerChange::PutObject(put)).await {
+            Outcome::ObjectWritten(written) => written.version,
+            outcome => panic!("{outcome:?}"),
+        }
+    }
+
+    async fn delete(&self, key: &str, version: VersionSelector, times: usize) {
+        let delete = DeleteObject { key: key.to_owned(), version, condition: WriteCondition::None, random: 1 };
+        let deletes = vec![delete; times];
+        self.commit(OwnerChange::DeleteObjects { bucket: self.id, deletes, bypass_governance: false }).await;
+    }
+
+    /// Begins an upload, and stores its first part.
+    async fn begin_upload(&self, key: &str, upload: UploadId) -> PartReference {
+        let create = OwnerChange::CreateUpload {
+            bucket: self.id,
+            upload,
+            key: key.to_owned(),
+            headers: ObjectHeaders::default(),
+            tags: Vec::new(),
+            checksum: None,
+            lock: ObjectLock::NONE,
+        };
+        self.commit(create).await;
+        let (content, etag) = self.store.body(self.owner, LARGE + 1).await;
+        let part = NewPart { number: 1, content, md5: etag.md5, checksum: None };
+        self.commit(OwnerChange::put_part(None, self.id, key.to_owned(), upload, part, None)).await;
+        PartReference { number: 1, md5: etag.md5, checksum: None }
+    }
+
+    async fn replicate_to(&self, region: &str) {
+        self.set(BucketSetting::Versioning(Versioning::Enabled)).await;
+        let rule = ReplicationRule {
+            id: "all".to_owned(),
+            priority: 1,
+            enabled: true,
+            filter: RuleFilter { is_first_form: false, prefix: String::new(), tags: Vec::new() },
+            destination: Destination { region: region.to_owned(), bucket: self.name.to_owned() },
+            account: None,
+            storage_class: None,
+            owner_translated: false,
+            delete_markers: Some(true),
+            existing_objects: None,
+            replica_modifications: None,
+        };
+        let set = SetReplication { bucket: self.id, role: String::new(), rules: vec![rule] };
+        self.commit(OwnerChange::SetReplication(set)).await;
+    }
+
+    /// Makes the sender look at the bucket.
+    async fn mark_replicated(&self) {
+        self.store.commit_system(SystemChange::MarkReplicated { user: self.user, bucket: self.id }).await;
+    }
+}

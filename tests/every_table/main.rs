@@ -1,0 +1,221 @@
+//! One store with a record in every table goes through every mechanism that walks the store. Each step checks what the
+//! tables state about that mechanism (`onggi_metadata::key::table`). A new table needs a record in `accounts`, `buckets` or
+//! `drives`, or the test fails.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test fails by panicking, its helpers too")]
+
+mod accounts;
+mod buckets;
+mod drives;
+mod records;
+mod store;
+
+use std::collections::BTreeSet;
+use std::net::TcpListener;
+use std::path::Path;
+use std::time::Duration;
+
+use onggi_cluster::metadata::key::table::{Backup, Delete, MasterKey, Quota, References, Regions, Split};
+use onggi_cluster::metadata::key::{self, BucketKey, Key, OwnerTableKey, TreeKey};
+use onggi_cluster::metadata::tree::{CopyRecord, SessionRecord, TreeRecord, UploadReserveRecord};
+use onggi_cluster::metadata::{account, bucket};
+use onggi_storage_engine::format::Record;
+use tempfile::TempDir;
+
+use crate::accounts::Owners;
+use crate::records::{Records, assert_same, differences};
+use crate::store::{Store, eventually};
+
+/// Work that the test keeps background jobs from doing. A restored cluster finds it, and does it.
+const UNFINISHED_WORK: [&str; 3] = ["BucketKey::Dropped", "SystemKey::DroppedBucket", "ReplicationKey::Resync"];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_mechanism_does_with_every_table_what_the_table_states() {
+    // It never answers, so events keep waiting.
+    let webhook = TcpListener::bind("127.0.0.1:0").unwrap();
+    let place = TempDir::new().unwrap();
+    let home = Store::start("home", None).await;
+    let other = Store::start("other", None).await;
+    let unused = home.records().await;
+
+    let owners = accounts::fill(&home, &other, webhook.local_addr().unwrap()).await;
+    let buckets = buckets::fill(&home, owners.ann).await;
+    drives::fill(&home, &owners).await;
+    check_regions(&home, &other).await;
+    accounts::demand_second_factors(&home).await;
+    check_regions(&home, &other).await;
+    home.admin(&["region", "pause", "other"]);
+    other.stop().await;
+    wait_until_idle(&home).await;
+
+    check_quota(&home.records().await);
+    check_master_key(&home, place.path()).await;
+    check_split(&home).await;
+    let backup = place.path().join("backup");
+    check_backup(&home, &backup).await;
+    let while_restoring = check_losses(&home, &backup).await;
+
+    let filled: BTreeSet<&str> = home.records().await.tables().chain(while_restoring.tables()).collect();
+    let empty: Vec<&str> = key::tables().map(|table| table.name).filter(|name| !filled.contains(name)).collect();
+    assert!(empty.is_empty(), "these tables have no record: {empty:?}");
+
+    buckets.allow_deletion(&home).await;
+    check_deletion(&home, &owners, &unused).await;
+    home.stop().await;
+}
+
+async fn check_regions(home: &Store, other: &Store) {
+    eventually("the other region has everything that is sent", async || {
+        let sent = home.sent_to_regions().await;
+        let arrived = other.sent_to_regions().await;
+        for table in key::tables().filter(|table| matches!(table.regions, Regions::Account | Regions::Sent)) {
+            assert!(sent.iter().any(|fact| fact.starts_with(table.name)), "nothing of {} is compared", table.name);
+        }
+        sent.symmetric_difference(&arrived).cloned().collect()
+    })
+    .await;
+}
+
+/// Waits for the last steps of the jobs that were sending to the other region.
+async fn wait_until_idle(home: &Store) {
+    eventually("no record changes", async || {
+        let before = home.records().await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        differences(&before, &home.records().await, |table| table.backup != Backup::Omitted)
+    })
+    .await;
+}
+
+/// The sums that quotas are checked against are those of exactly the tables that state to count.
+fn check_quota(records: &Records) {
+    let mut counted = 0;
+    let mut reserved = 0;
+    let mut sum_of_counted = 0;
+    let mut sum_of_reserved = 0;
+    for row in records.rows() {
+        match (row.table().quota, &row.key) {
+            // The parts of a completed upload count as its object.
+            (Quota::Counted, Key::Bucket(space, BucketKey::Part { upload, .. }))
+                if records.has(&space.manifest(*upload)) => {}
+            (Quota::Counted, _) => counted += row.bytes,
+            (Quota::Reserves, Key::Bucket(_, BucketKey::Tree(key))) => {
+                reserved += match key {
+                    TreeKey::Session(_) => SessionRecord::from_bytes(&row.value).unwrap().reserved,
+                    TreeKey::Copy(_) => CopyRecord::from_bytes(&row.value).unwrap().reserved,
+                    TreeKey::UploadReserve(_) => UploadReserveRecord::from_bytes(&row.value).unwrap().reserved(),
+                    _ => panic!("how much does {key:?} reserve?"),
+                };
+            }
+            (Quota::Reserves, key) => panic!("how much does {key:?} reserve?"),
+            (Quota::Sum, Key::Owner(_, OwnerTableKey::Owner)) => {
+                sum_of_counted += bucket::OwnerRecord::from_bytes(&row.value).unwrap().totals.bytes;
+            }
+            (Quota::Sum, Key::Bucket(_, BucketKey::Tree(TreeKey::Tree))) => {
+                sum_of_reserved += TreeRecord::from_bytes(&row.value).unwrap().reserved_bytes;
+            }
+            (Quota::Sum | Quota::Free, _) => {}
+        }
+    }
+    assert_eq!(counted, sum_of_counted);
+    assert_eq!(reserved, sum_of_reserved);
+}
+
+async fn check_master_key(home: &Store, folder: &Path) {
+    let before = home.records().await;
+    let new_key = folder.join("new-key");
+    home.admin(&["master-key", "change", new_key.to_str().unwrap()]);
+    home.admin(&["master-key", "finish"]);
+    assert_eq!(home.master_key(), std::fs::read_to_string(new_key).unwrap());
+    let after = home.records().await;
+    assert_same(&before, &after, |table| table.master_key != MasterKey::Rewritten && table.backup != Backup::Omitted);
+    assert!(!differences(&before, &after, |table| table.master_key == MasterKey::Rewritten).is_empty());
+}
+
+/// The boundary lies between two buckets of one user, which is the hardest place.
+async fn check_split(home: &Store) {
+    let before = home.records().await;
+    home.admin(&["group", "split", "1", "--at-bucket", buckets::BOUNDARY]);
+    let after = home.records().await;
+    assert_same(&before, &after, |table| match table.split {
+        Split::Moves => true,
+        // The system group records the split among its own facts, which are not backed up.
+        Split::Stays => table.backup != Backup::Omitted,
+        Split::Copied | Split::Anew => false,
+    });
+    for table in key::tables().filter(|table| matches!(table.split, Split::Copied | Split::Anew)) {
+        let groups: BTreeSet<u32> = after.rows().filter(|row| row.table() == table).map(|row| row.group.0).collect();
+        assert!(groups.contains(&1) && groups.contains(&2), "{} is only in the groups {groups:?}", table.name);
+    }
+    check_quota(&after);
+}
+
+async fn check_backup(home: &Store, backup: &Path) {
+    let backup = backup.to_str().unwrap();
+    home.admin(&["backup", "create", backup]);
+    home.admin(&["backup", "check", backup]);
+    let original = home.records().await;
+
+    let restored = Store::start("restored", Some(&home.master_key())).await;
+    let founded = restored.records().await;
+    restored.admin(&["backup", "restore", backup]);
+    eventually("the restored cluster has all records and bytes", async || {
+        let mut copy = restored.records().await;
+        // The key that ran the restore stays.
+        copy.retain(|key| original.has(key) || !founded.has(key));
+        let mut found = differences(&original, &copy, |table| {
+            let is_copied = matches!(table.backup, Backup::Copied | Backup::WithKey);
+            // The new cluster keeps its name and its date.
+            is_copied && table.name != "SystemKey::Cluster" && !UNFINISHED_WORK.contains(&table.name)
+        });
+        for (key, row) in original.entries() {
+            let table = row.table();
+            if UNFINISHED_WORK.contains(&table.name) {
+                found.extend(copy.has(key).then(|| format!("not finished: {:?}", row.key)));
+            } else if table.backup == Backup::Rebuilt {
+                found.extend((!copy.has(key)).then(|| format!("not rebuilt: {:?}", row.key)));
+            }
+        }
+        found
+    })
+    .await;
+    assert_eq!(restored.read_system(account::query::cluster).await.unwrap().last_user, home.last_user().await);
+    restored.stop().await;
+}
+
+/// Restores the backup without its large files, so that every blob is lost. Returns the records of the cluster in the
+/// middle of the restore.
+async fn check_losses(home: &Store, backup: &Path) -> Records {
+    std::fs::remove_dir_all(backup.join("large")).unwrap();
+    let backup = backup.to_str().unwrap();
+    let restored = Store::start("damaged", Some(&home.master_key())).await;
+    assert!(!restored.try_admin(&["backup", "restore", backup]).status.success());
+    let while_restoring = restored.records().await;
+    assert!(!restored.try_admin(&["backup", "restore", backup, "--skip-damaged"]).status.success());
+
+    let records = home.records().await;
+    let in_blobs: Vec<_> = records.rows().filter(|row| row.is_in_blobs).collect();
+    for table in key::tables().filter(|table| table.bytes != References::None) {
+        assert!(in_blobs.iter().any(|row| row.table() == table), "no record of {} has a blob", table.name);
+    }
+    let mut expected: Vec<u64> =
+        in_blobs.iter().filter(|row| row.table().bytes != References::Part).map(|row| row.bytes).collect();
+    let list = restored.admin(&["lost", "list"]);
+    let mut listed: Vec<u64> =
+        list["lost"].as_array().unwrap().iter().map(|item| item["bytes"].as_u64().unwrap()).collect();
+    expected.sort_unstable();
+    listed.sort_unstable();
+    assert_eq!(listed, expected, "{list:#}");
+    restored.stop().await;
+    while_restoring
+}
+
+/// `unused` are the records of the cluster before anybody used it.
+async fn check_deletion(home: &Store, owners: &Owners, unused: &Records) {
+    owners.delete(home);
+    eventually("nothing is left of the owners", async || {
+        let mut left = home.records().await;
+        left.retain(|key| !unused.has(key));
+        left.rows().filter(|row| row.table().delete == Delete::Deleted).map(|row| format!("{:?}", row.key)).collect()
+    })
+    .await;
+}
