@@ -1,7 +1,7 @@
 //! A destination is replaced by one that lacks what was sent, at the moments that real servers cannot be made to hit.
 
 use onggi_metadata::key::BucketSpace;
-use onggi_metadata::replication::marks::SentMarks;
+use onggi_metadata::replication::marks::{MarkChange, MarkSource, SentMarks};
 use onggi_metadata::replication::{DestinationId, RefillOutbox};
 use parking_lot::Mutex;
 
@@ -85,7 +85,30 @@ async fn a_version_that_is_lost_before_its_mark_is_sent_again() {
     stop(regions).await;
 }
 
-/// The second destination keeps a mark that is newer than the version, so it is the state before the resync.
+/// The earlier state has the mark of its time but not the version, like one that has long forgotten deleting it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_version_that_was_deleted_before_the_snapshot_is_not_sent_again() {
+    let (regions, switch) = regions().await;
+    let [here, _, snapshot] = &regions;
+    here.replicate(there(), switch.clone()).await;
+    here.put("deleted there", 100).await;
+    here.wait_until_sent().await;
+    let name = Destination { region: "here".to_owned(), bucket: "b".to_owned() };
+    let source = MarkSource { name, user: UserId::ROOT, bucket: BUCKET };
+    let change = MarkChange::ReceiveMark { source, expected: 0, mark: marks(here).await.confirmed, lost_since: None };
+    snapshot.change(OwnerChange::ChangeMarks { bucket: BUCKET, change }).await;
+    here.put("lost", 100).await;
+    here.wait_until_sent().await;
+
+    switch.turn_to(snapshot);
+    until("nothing is sent again", async || !snapshot.versions(BUCKET).await.is_empty()).await;
+    here.wait_until_sent().await;
+    let keys: Vec<String> = snapshot.versions(BUCKET).await.into_iter().map(|listed| listed.key).collect();
+    assert_eq!(keys, ["lost"]);
+    stop(regions).await;
+}
+
+/// The first destination keeps a mark that is newer than the version, so it is the state before the resync.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_resync_has_sent_is_repaired_too() {
     let (regions, switch) = regions().await;
