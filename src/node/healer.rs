@@ -189,8 +189,9 @@ impl Healer {
         };
         let (number, parts) = (node.number(), self.host.parts());
         self.number = Some(number);
-        self.host.roster().remove(&node);
+        // In this order, so that a request which finds no node knows to wait.
         self.host.report_idle(&self.data_dir, idle);
+        self.host.roster().remove(&node);
         parts.nodes.close(number);
         node.stop(&parts.nodes).await;
         drop(node);

@@ -73,6 +73,7 @@ use onggi_gateway::listener::Listener;
 use onggi_gateway::tls::{CertificateSource, Certificates, Handshake, LocalAuthority};
 use onggi_gateway::web::Pages;
 use onggi_services::Secret;
+use onggi_storage_engine::error::DiskFault;
 use onggi_storage_engine::jobs::Jobs;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -90,7 +91,7 @@ use crate::local_node::StartingNode;
 use crate::mounts::Mounts;
 use crate::options::{Bound, SharedMemory};
 use crate::peers::PeerPort;
-use crate::roster::Roster;
+use crate::roster::{Roster, idle};
 use crate::shares::{ShareMetrics, follow_rate_limits, log_lowered};
 use crate::system::{HostSystem, Phase};
 use crate::welcome::Welcome;
@@ -178,6 +179,11 @@ impl Node {
             Box::pin(Self::start_once(config.clone(), join_token.clone(), replaced, damage.clone(), extension.clone()))
         };
         match attempt().await {
+            // The disk has filled up during the start. The next attempt opens its database read-only.
+            Err(error) if idle::fault_of(&error) == Some(DiskFault::NoSpace) => {
+                join_all(config.data_dirs().iter().map(|data_dir| database::is_released(data_dir))).await;
+                attempt().await
+            }
             // With several disks, the others start, and `healer` does this.
             Err(error) if config.data_dirs().len() == 1 => {
                 let data_dir = &config.node.data_dir;
@@ -379,7 +385,8 @@ impl Node {
             match prepared {
                 // Its database has turned out to be damaged, and another disk takes the requests.
                 Err(_) if host.roster().serving().is_some_and(|next| !Arc::ptr_eq(&next, &first)) => {}
-                prepared => break (first, prepared?),
+                Err(error) => return Err(idle::with_fault_of_disk(error, first.cluster.engine().disk().poison())),
+                Ok(root_key) => break (first, root_key),
             }
         };
         if host.goes_on_alone() {

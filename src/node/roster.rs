@@ -7,11 +7,18 @@ pub mod idle;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
+use onggi_storage_engine::error::DiskFault;
 use parking_lot::RwLock;
+use tokio::time::{Instant, sleep};
 
 use crate::local_node::LocalNode;
 use crate::roster::idle::Idle;
+
+/// How long after a disk was closed for its space requests wait for it, if they cannot be served without it.
+const REOPENING_MAX: Duration = Duration::from_secs(10);
+const REOPENING_POLL: Duration = Duration::from_millis(20);
 
 /// Cheap to clone; all clones share the same list.
 #[derive(Clone, Default)]
@@ -24,6 +31,8 @@ struct RosterState {
     nodes: Vec<Arc<LocalNode>>,
     /// Directories that are not in use, and why.
     idle: BTreeMap<PathBuf, Idle>,
+    /// When a disk was last closed because it had run out of space, or had space again.
+    closed_for_space: Option<Instant>,
 }
 
 impl Roster {
@@ -47,7 +56,20 @@ impl Roster {
     }
 
     pub fn set_idle(&self, data_dir: &Path, idle: Idle) {
-        self.inner.write().idle.insert(data_dir.to_path_buf(), idle);
+        let mut inner = self.inner.write();
+        if idle.fault == Some(DiskFault::NoSpace) {
+            inner.closed_for_space = Some(Instant::now());
+        }
+        inner.idle.insert(data_dir.to_path_buf(), idle);
+    }
+
+    /// Waits while a disk that requests need is opened again for its space, so that reads go on without a retry.
+    pub async fn wait_for_reopening(&self) {
+        let Some(closed) = self.inner.read().closed_for_space else { return };
+        let can_serve = |node: Arc<LocalNode>| node.has_place() && node.cluster.reaches_majority();
+        while closed.elapsed() < REOPENING_MAX && !self.serving().is_some_and(can_serve) {
+            sleep(REOPENING_POLL).await;
+        }
     }
 
     /// Returns all nodes, including those that were marked failed.

@@ -128,6 +128,7 @@ impl HostSystem {
     /// Returns whether requests are accepted. Waits for the end of a start that does not depend on other nodes, so that
     /// early clients need not retry.
     pub async fn start_is_over(&self) -> bool {
+        self.roster.wait_for_reopening().await;
         let begun = Instant::now();
         while self.is_starting() && !self.is_importing() && !self.waits_for_others() && begun.elapsed() < START_PATIENCE
         {

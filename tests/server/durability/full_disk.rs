@@ -9,6 +9,7 @@ use super::value::Piece;
 use crate::drive::client::Client as DriveClient;
 use crate::http::get;
 use crate::node::Node;
+use crate::s3_client::patient;
 use crate::until::until;
 
 pub const BUCKET: &str = "bucket";
@@ -60,16 +61,18 @@ async fn a_full_disk_refuses_writes_reads_on_deletes_and_recovers() {
     let ready = get(&node, &format!("{}/healthz", node.web)).await.unwrap();
     assert!(ready.status().is_success());
 
-    // Another program takes the remaining space: deletes are refused, too, and reads continue.
+    // Another program takes the remaining space: reads and deletes continue.
     let rest = disk.path().join("rest");
     fill(&rest);
     assert!(free_bytes(&disk) < 16 << 20, "{}", free_bytes(&disk));
-    until("deletes are refused", async || {
-        status(client.delete_object().bucket(BUCKET).key("nothing").send().await) == 507
-    })
-    .await;
+    node.wait_until("the status says so", &["status"], |status| {
+        status["warnings"].to_string().contains("has used up its reserve")
+    });
     assert_eq!(put(&client, "refused", pieces[0]).await, 507);
     verify(&client, stay, 1).await;
+    // A write that finds no space has the disk opened again, which cuts off the requests that are running.
+    until("deletes are taken", async || delete(&client, "nothing").await == 200).await;
+    verify(&patient(&client), stay, 1).await;
 
     // The node recovers without a restart.
     std::fs::remove_file(rest).unwrap();
@@ -88,6 +91,47 @@ async fn a_full_disk_refuses_writes_reads_on_deletes_and_recovers() {
     let node = Node::start_in(&data_dir, &FLAGS);
     verify(&node.s3_client(), &pieces, 0).await;
     assert!(node.terminate().success());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_starts_on_a_disk_without_any_space_and_keeps_the_deletes_that_it_takes() {
+    let Some(disk) = Disk::new(2 << 30) else { return };
+    let data_dir = disk.path().join("data");
+    let node = Node::start_in(&data_dir, &FLAGS);
+    let client = node.s3_client();
+    client.create_bucket().bucket(BUCKET).send().await.unwrap();
+    let pieces: Vec<_> = (1..=9).map(|seed| Piece { seed, bytes: [1, 20_000, 300_000][seed as usize % 3] }).collect();
+    for piece in &pieces {
+        assert_eq!(put(&client, &key(piece), *piece).await, 200);
+    }
+    node.kill();
+    let filler = disk.path().join("filler");
+    fill(&filler);
+
+    let node = Node::start_in(&data_dir, &FLAGS);
+    let client = node.s3_client();
+    verify(&client, &pieces, 0).await;
+    assert_eq!(put(&client, "refused", pieces[0]).await, 507);
+    let (gone, stay) = pieces.split_at(3);
+    for piece in gone {
+        assert_eq!(delete(&client, &key(piece)).await, 200);
+    }
+    disk.lose_power();
+    node.kill();
+    disk.regain_power();
+    fill(&filler.with_extension("more"));
+
+    let node = Node::start_in(&data_dir, &FLAGS);
+    let client = node.s3_client();
+    verify(&client, stay, 0).await;
+    std::fs::remove_file(filler).unwrap();
+    until("writes are accepted", async || put(&client, "probe", Piece { seed: 0, bytes: 10 }).await == 200).await;
+    node.kill();
+    verify(&Node::start_in(&data_dir, &FLAGS).s3_client(), stay, 0).await;
+}
+
+async fn delete(client: &Client, key: &str) -> u16 {
+    status(client.delete_object().bucket(BUCKET).key(key).send().await)
 }
 
 fn key(piece: &Piece) -> String {
