@@ -266,8 +266,11 @@ impl Marker {
         let expected = marks.confirmed.sequence;
         let bucket = &self.pair.source;
         let region = &self.destination.region;
-        if found.sequence < expected {
-            tracing::warn!(bucket, region, "the destination was rolled back or deleted; its versions are sent again");
+        if found.sequence == 0 {
+            // This is also the planned result of replacing a lost region.
+            tracing::info!(bucket, region, "the destination is new or has lost its data; its versions are sent again");
+        } else if found.sequence < expected {
+            tracing::warn!(bucket, region, "the destination was rolled back; the versions that it lost are sent again");
         } else {
             tracing::warn!(
                 bucket,
