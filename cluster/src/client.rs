@@ -37,6 +37,7 @@ use crate::id::{GroupId, OwnerKey, RequestId};
 use crate::metadata::command::{Change, Command};
 use crate::metadata::expiry::LatestTime;
 use crate::metadata::key::GroupSpace;
+use crate::metadata::notification::EventRequest;
 use crate::metadata::outcome::Outcome;
 use crate::metadata::view::MetadataView;
 
@@ -94,7 +95,12 @@ impl MetadataClient {
     /// Commits a change in the owner's group, or in the system group. A refusal is an `Outcome`, not an error.
     /// Continues if the caller is dropped. After the error `OutcomeUnknown`, the change may have been applied.
     /// A change that needs several log entries is sent until it is decided, unless the caller is dropped between two.
-    pub async fn commit(&self, mut change: Change) -> Result<Outcome> {
+    pub fn commit(&self, change: Change) -> impl Future<Output = Result<Outcome>> {
+        self.commit_for(None, change)
+    }
+
+    /// Like `commit`. The events of an owner's change name `request`, once all nodes can store it.
+    pub async fn commit_for(&self, request: Option<&EventRequest>, mut change: Change) -> Result<Outcome> {
         if let Change::Owner { owner, change } = &mut change
             && let Some((bucket, quota_bytes)) = change.quota_mut()
         {
@@ -103,7 +109,7 @@ impl MetadataClient {
         }
         for _ in 0..ENTRIES_MAX {
             let again = change.may_be_unfinished().then(|| Box::new(change.clone()));
-            match (self.commit_once(change).await?, again) {
+            match (self.commit_once(request, change).await?, again) {
                 (Outcome::Unfinished, Some(again)) => change = *again,
                 (outcome, _) => return Ok(outcome),
             }
@@ -111,18 +117,21 @@ impl MetadataClient {
         Err(Error::new(ErrorKind::OutcomeUnknown, "the change is not complete, because others keep undoing its steps"))
     }
 
-    async fn commit_once(&self, change: Change) -> Result<Outcome> {
+    async fn commit_once(&self, request: Option<&EventRequest>, change: Change) -> Result<Outcome> {
         let TimeRange { earliest_ms: time_ms, latest_ms } = self.inner.clock.range();
         let is_far = latest_ms - time_ms > FAR_OFF_MS;
         if is_far && matches!(change, Change::Owner { .. }) && !self.reaches(Level(3)).await {
             let context = "the time is in doubt: set the clocks of the machines, or complete their upgrade";
             return Err(Error::new(ErrorKind::Unavailable, context));
         }
-        let change = match change {
-            Change::Owner { owner, change } if latest_ms > time_ms && self.level() >= Level(3) => {
+        let change = match (change, request) {
+            (Change::Owner { owner, change }, Some(request)) if self.level() >= Level(4) => {
+                Change::RequestedOwner { owner, date_ms: latest_ms, request: request.clone(), change }
+            }
+            (Change::Owner { owner, change }, _) if latest_ms > time_ms && self.level() >= Level(3) => {
                 Change::DatedOwner { owner, date_ms: latest_ms, change }
             }
-            change => change,
+            (change, _) => change,
         };
         let request = self.new_request_id(time_ms);
         self.commit_command(Command { request, retry: false, time_ms, change }).await

@@ -30,6 +30,7 @@ use onggi_drive::request::{self, Document};
 use onggi_drive::text_form;
 use onggi_s3::S3Api;
 use onggi_s3::bucket::logging;
+use onggi_s3::event_message::event_request;
 use onggi_s3::reply::Reply;
 use onggi_s3::router::{Operation, Query as S3Query, Route, Target};
 use onggi_s3::{RequestInfo, bucket};
@@ -129,7 +130,9 @@ impl PageUser {
         let route = Route { operation, target, query: S3Query::parse(&query)? };
         let now = api.services().accounts.latest_time();
         let sender = condition_keys::sender(Some(self.principal.clone()), self.info.origin(), None, &self.headers, now);
-        let admission = authorize::admit(api.services(), sender, &route, &self.headers).await?;
+        let request = event_request(&sender, &self.info.id);
+        let mut admission = authorize::admit(api.services(), sender, &route, &self.headers).await?;
+        admission.principal.request = Some(request);
         if admission.restricted.is_none() {
             self.require_own(api, route.target.bucket()?).await?;
         }

@@ -30,6 +30,7 @@ use crate::bucket::logging::RequestFacts;
 use crate::bucket::website::{Reading, SiteRequest};
 use crate::bucket::{cors, website};
 use crate::error::{ErrorCode, Result, S3Error};
+use crate::event_message::event_request;
 use crate::headers::{hoisted, remove_unset, require_text};
 use crate::iam::{self, IamApi};
 use crate::object::post::{FormRequest, post_object};
@@ -324,6 +325,7 @@ impl S3Api {
             query: &route.query,
             bucket_url: &bucket_url,
             headers: &head.headers,
+            request_id: &info.id,
             origin: info.origin(),
             body,
         };
@@ -400,7 +402,7 @@ impl S3Api {
         let bucket_url = self.bucket_url(&route.target, &head.uri, &head.headers, info.tls);
         let (headers, origin, facts) = (head.headers, sender.origin, sender.facts.clone());
         let Admission { principal, restricted, .. } =
-            authorize_and_count(&self.services, sender, &route, &headers).await?;
+            authorize_and_count(&self.services, sender, &route, &headers, &info.id).await?;
         require_text(&headers)?;
         request_fields::check_headers(route.operation, &headers)?;
         owner::check_expected(&headers, "x-amz-expected-bucket-owner", &principal)?;
@@ -438,9 +440,12 @@ pub(crate) async fn authorize_and_count(
     sender: RequestSender,
     route: &Route,
     headers: &HeaderMap,
+    request_id: &str,
 ) -> Result<Admission> {
     let is_anonymous = sender.principal.is_none();
-    let admission = authorize::admit(services, sender, route, headers).await?;
+    let request = event_request(&sender, request_id);
+    let mut admission = authorize::admit(services, sender, route, headers).await?;
+    admission.principal.request = Some(request);
     if let (Some(_), Ok(bucket)) = (admission.principal.needs, route.target.bucket()) {
         ticket::enter_bucket_later(bucket.as_str(), is_anonymous.then_some(admission.principal.user)).await?;
         return Ok(admission);

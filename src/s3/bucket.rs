@@ -164,7 +164,7 @@ pub async fn create_bucket(services: &Services, request: Request) -> Result<Repl
             if may_be_created_again(services, &request.options, &request.principal, &bucket, &new).await? => {}
         created => {
             created?;
-            services.live_events.bucket_changed(BUCKET_CREATED, request.principal.user, bucket.as_str());
+            services.live_events.bucket_changed(BUCKET_CREATED, &request.principal, bucket.as_str());
         }
     }
     let mut reply = reply::empty(StatusCode::OK);
@@ -226,7 +226,7 @@ pub async fn delete_bucket(services: &Services, request: Request) -> Result<Repl
         }
         false => services.buckets.delete(&request.principal, bucket).await?,
     }
-    services.live_events.bucket_changed(BUCKET_REMOVED, request.principal.user, bucket.as_str());
+    services.live_events.bucket_changed(BUCKET_REMOVED, &request.principal, bucket.as_str());
     Ok(reply::empty(StatusCode::NO_CONTENT))
 }
 

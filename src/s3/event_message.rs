@@ -1,13 +1,35 @@
 //! Event messages for notification targets, in the format of Amazon S3 (User Guide, "Event message structure"), with
 //! the two additional names that receivers for MinIO read.
 
+use std::sync::Arc;
+
 use onggi_base::http::{etag, timestamp};
 use onggi_cluster::id::UserId;
+use onggi_cluster::metadata::notification::EventRequest;
 use onggi_cluster::metadata::object::alias;
 use onggi_cluster::notification::Event;
+use onggi_services::access::admission::RequestSender;
 use onggi_services::account_id;
 use onggi_services::buckets::live_events::BucketEvent;
 use serde_json::{Value, json};
+
+use crate::api::HOST_ID;
+
+/// Stands for the sender and for the address in the events of lifecycle rules.
+const SERVICE: &str = "s3.amazonaws.com";
+
+/// Returns what events say of a request.
+pub fn event_request(sender: &RequestSender, request_id: &str) -> Arc<EventRequest> {
+    let principal_id = match &sender.principal {
+        None => "Anonymous".to_owned(),
+        Some(principal) if principal.identity().is_some() || principal.federated_user().is_some() => {
+            format!("AWS:{}", principal.unique_id())
+        }
+        Some(principal) => principal.unique_id(),
+    };
+    let source_ip = sender.origin.source.map(|address| address.to_string()).unwrap_or_default();
+    Arc::new(EventRequest { principal_id, source_ip, request_id: request_id.to_owned() })
+}
 
 pub fn event_message(event: &Event, region: &str) -> Value {
     let record = &event.record;
@@ -20,6 +42,7 @@ pub fn event_message(event: &Event, region: &str) -> Value {
         version: record.version.map(|version| alias::id_text(version, false, record.alias)),
         bytes: record.bytes,
         etag: record.etag.as_ref().map(etag::bare),
+        ..BucketEvent::caused_by(record.request.as_ref())
     };
     message_of(&told, &record.rule, event.clock, region)
 }
@@ -37,12 +60,16 @@ pub fn message_of(event: &BucketEvent, rule: &str, sequencer: u64, region: &str)
     if let Some(version) = &event.version {
         object["versionId"] = version.as_str().into();
     }
+    let is_expiry = name.starts_with("s3:LifecycleExpiration:");
     json!({"EventName": name, "Key": format!("{bucket}/{key}"), "Records": [{
-        "eventVersion": "2.1",
+        "eventVersion": if is_expiry { "2.3" } else { "2.1" },
         "eventSource": "aws:s3",
         "awsRegion": region,
         "eventTime": timestamp::iso_8601(event.time_ms),
         "eventName": name.trim_start_matches("s3:"),
+        "userIdentity": {"principalId": if is_expiry { SERVICE } else { &event.principal_id }},
+        "requestParameters": {"sourceIPAddress": if is_expiry { SERVICE } else { &event.source_ip }},
+        "responseElements": {"x-amz-request-id": event.request_id, "x-amz-id-2": HOST_ID},
         "s3": {
             "s3SchemaVersion": "1.0",
             "configurationId": rule,
@@ -83,6 +110,7 @@ mod tests {
             bytes: None,
             etag: None,
             alias: None,
+            request: None,
         };
         Event { user: UserId(1), clock: 0x19b_0000, record }
     }
@@ -93,6 +121,11 @@ mod tests {
         event.record.version = Some(VersionId::new(1, 2));
         event.record.bytes = Some(5);
         event.record.etag = Some(ETag { md5: [7; 16], parts: Some(2) });
+        event.record.request = Some(EventRequest {
+            principal_id: "AWS:AIDA7".to_owned(),
+            source_ip: "192.0.2.7".to_owned(),
+            request_id: "18F0".to_owned(),
+        });
         expect![[r#"
             {
               "EventName": "s3:ObjectCreated:Put",
@@ -104,6 +137,13 @@ mod tests {
                   "eventSource": "aws:s3",
                   "eventTime": "2026-09-21T14:13:20.000Z",
                   "eventVersion": "2.1",
+                  "requestParameters": {
+                    "sourceIPAddress": "192.0.2.7"
+                  },
+                  "responseElements": {
+                    "x-amz-id-2": "onggi",
+                    "x-amz-request-id": "18F0"
+                  },
                   "s3": {
                     "bucket": {
                       "arn": "arn:aws:s3:::photos",
@@ -121,6 +161,9 @@ mod tests {
                       "versionId": "00000000000000010000000000000002"
                     },
                     "s3SchemaVersion": "1.0"
+                  },
+                  "userIdentity": {
+                    "principalId": "AWS:AIDA7"
                   }
                 }
               ]
@@ -133,6 +176,14 @@ mod tests {
         let message = event_message(&event(EventKind::Delete, "k"), "");
         assert_eq!(message["Records"][0]["eventName"], "ObjectRemoved:Delete");
         assert_eq!(message["Records"][0]["s3"]["object"], json!({"key": "k", "sequencer": "00000000019b0000"}));
+    }
+
+    #[test]
+    fn an_expiry_is_caused_by_the_service() {
+        let record = &event_message(&event(EventKind::Expired, "k"), "")["Records"][0];
+        assert_eq!(record["eventVersion"], "2.3");
+        assert_eq!(record["userIdentity"]["principalId"], "s3.amazonaws.com");
+        assert_eq!(record["requestParameters"]["sourceIPAddress"], "s3.amazonaws.com");
     }
 
     #[test]

@@ -16,6 +16,7 @@ use onggi_cluster::metadata::bucket::{self, BucketNameRecord, BucketRecord};
 use onggi_cluster::metadata::command::Change;
 use onggi_cluster::metadata::expiry::LatestTime;
 use onggi_cluster::metadata::limits::{check_change, check_text};
+use onggi_cluster::metadata::notification::EventRequest;
 use onggi_cluster::metadata::object::command::{VersionSelector, WriteCondition};
 use onggi_cluster::metadata::object::{self, VersionKind, VersionOptions};
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
@@ -374,28 +375,44 @@ impl MetadataAccess {
     }
 
     pub fn commit(&self, owner: OwnerKey, change: OwnerChange) -> BoxFuture<'_, Result<Outcome>> {
-        self.propose(Change::Owner { owner, change }, true)
+        self.propose(Change::Owner { owner, change }, None, true)
+    }
+
+    /// For changes of objects, whose events name the request. It is left out of the log if the bucket has no rules.
+    pub fn commit_in_bucket<'a>(
+        &'a self,
+        principal: &'a Principal,
+        (owner, bucket): (OwnerKey, &BucketRecord),
+        change: OwnerChange,
+    ) -> BoxFuture<'a, Result<Outcome>> {
+        let request = if bucket.has_notifications { principal.request.as_deref() } else { None };
+        self.propose(Change::Owner { owner, change }, request, true)
     }
 
     /// For changes of sign-ins, which may end the very one that asks for them.
     pub fn commit_grant(&self, owner: OwnerKey, change: OwnerChange) -> BoxFuture<'_, Result<Outcome>> {
-        self.propose(Change::Owner { owner, change }, false)
+        self.propose(Change::Owner { owner, change }, None, false)
     }
 
     pub fn commit_system(&self, change: SystemChange) -> BoxFuture<'_, Result<Outcome>> {
-        self.propose(Change::System(change), false)
+        self.propose(Change::System(change), None, false)
     }
 
     /// Commits a change after checking the length of its texts, whichever API they came through. Boxed, because a change
     /// is large, and the future of each caller would hold it several times.
-    fn propose(&self, change: Change, needs_standing: bool) -> BoxFuture<'_, Result<Outcome>> {
+    fn propose<'a>(
+        &'a self,
+        change: Change,
+        request: Option<&'a EventRequest>,
+        needs_standing: bool,
+    ) -> BoxFuture<'a, Result<Outcome>> {
         Box::pin(async move {
             if needs_standing {
                 standing::confirm().await?;
             }
             let _step = access::proposes();
             check_change(&change)?;
-            decided(self.client.commit(change).await?)
+            decided(self.client.commit_for(request, change).await?)
         })
     }
 }

@@ -176,11 +176,13 @@ impl ObjectService {
             (None, _) if bucket_view::is_drive(&bucket) => {
                 Box::pin(self.drive_bucket(principal, owner, &bucket).put(put)).await?
             }
-            (None, EventKind::Put) => self.write(owner, OwnerChange::PutObject(put)).await?,
-            (None, event) => self.write(owner, OwnerChange::PutObjectAs { event, put }).await?,
-            (Some(options), event) => self.write(owner, OwnerChange::PutObjectWith { options, event, put }).await?,
+            (None, EventKind::Put) => self.write(principal, (owner, &bucket), OwnerChange::PutObject(put)).await?,
+            (None, event) => self.write(principal, (owner, &bucket), OwnerChange::PutObjectAs { event, put }).await?,
+            (Some(options), event) => {
+                self.write(principal, (owner, &bucket), OwnerChange::PutObjectWith { options, event, put }).await?
+            }
         };
-        self.live.written(options.event, (principal.user, &bucket), watched, &written);
+        self.live.written(options.event, (principal, &bucket), watched, &written);
         Ok(Written { expiry: expiry(&written), object: written, encryption, alias: origin.and_then(Origin::alias) })
     }
 
@@ -352,8 +354,8 @@ impl ObjectService {
             },
             None => OwnerChange::RenameObject { bucket, source, target, source_condition, target_condition, random },
         };
-        let written = self.write(in_bucket.owner, rename).await?;
-        let place = (principal.user, &in_bucket.bucket);
+        let written = self.write(principal, (in_bucket.owner, &in_bucket.bucket), rename).await?;
+        let place = (principal, &in_bucket.bucket);
         self.live.written(EventKind::Copy, place, watched_target, &written);
         // The outcome does not have the id of the source's delete marker.
         let deleted = ObjectDeleted { version: None, is_null: false, delete_marker: written.versioned };
@@ -412,12 +414,12 @@ impl ObjectService {
         // A command that is full, because its objects have many parts, leaves the rest to the next one.
         while !deletes.is_empty() {
             let change = OwnerChange::DeleteObjects { bucket, deletes: deletes.clone(), bypass_governance };
-            match self.metadata.commit(owner, change).await? {
+            match self.metadata.commit_in_bucket(principal, (owner, &in_bucket.bucket), change).await? {
                 Outcome::ObjectsDeleted(decided) => {
                     for (delete, result) in deletes.drain(..decided.len()).zip(&decided) {
                         let Ok(deleted) = result else { continue };
                         let watched = self.live.key_if_watched(&in_bucket.bucket, &delete.key);
-                        self.live.deleted((principal.user, &in_bucket.bucket), watched, deleted, delete.version);
+                        self.live.deleted((principal, &in_bucket.bucket), watched, deleted, delete.version);
                     }
                     results.extend(decided);
                 }
@@ -470,8 +472,13 @@ impl ObjectService {
         DriveBucket { metadata: &self.metadata, principal, owner, bucket }
     }
 
-    async fn write(&self, owner: OwnerKey, change: OwnerChange) -> Result<ObjectWritten> {
-        match self.metadata.commit(owner, change).await? {
+    async fn write(
+        &self,
+        principal: &Principal,
+        place: (OwnerKey, &BucketRecord),
+        change: OwnerChange,
+    ) -> Result<ObjectWritten> {
+        match self.metadata.commit_in_bucket(principal, place, change).await? {
             Outcome::ObjectWritten(written) => Ok(written),
             outcome => Err(Error::unexpected(outcome)),
         }

@@ -170,6 +170,33 @@ def test_the_default_events_of_mc_include_reads(store):
     assert names == {"s3:ObjectCreated:Put", "s3:ObjectAccessed:Head", "s3:ObjectAccessed:Get"}
 
 
+def test_an_event_names_its_request(store):
+    s3 = client(store)
+    s3.create_bucket(Bucket="traced")
+    store.mc("event", "add", "s/traced", "arn:minio:sqs::ORDERS:webhook")
+    everybody = said("Allow", "s3:PutObject", "traced/*", Principal="*")
+    s3.put_bucket_policy(Bucket="traced", Policy=json.dumps({"Statement": [everybody]}))
+    upload = {"Bucket": "traced", "Key": "parts"}
+    upload["UploadId"] = s3.create_multipart_upload(**upload)["UploadId"]
+    parts = [{"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=b"x")["ETag"]}]
+    watched = watch(store, "traced", events=CHANGES)
+    answers = [
+        s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts}),
+        s3.copy_object(Bucket="traced", Key="copy", CopySource="traced/parts"),
+        s3.head_object(Bucket="traced", Key="copy"),
+        s3.delete_object(Bucket="traced", Key="copy"),
+    ]
+    senders = {answer["ResponseMetadata"]["RequestId"]: "000000000001" for answer in answers}
+    anonymous = urllib3.request("PUT", f"http://{store.endpoint.host}/traced/dropped", body=b"x")
+    senders[anonymous.headers["x-amz-request-id"]] = "Anonymous"
+
+    records = [posted.get(timeout=PATIENCE)["Records"][0] for _ in senders]
+    records.append(next(record for line in watched for record in json.loads(line)["Records"] or []))
+    watched.close()
+    assert {one["responseElements"]["x-amz-request-id"]: one["userIdentity"]["principalId"] for one in records} == senders
+    assert {one["requestParameters"]["sourceIPAddress"] for one in records} == {"127.0.0.1"}
+
+
 def test_a_user_sees_the_buckets_that_it_may_list(store, tmp_path):
     for bucket in ["whole", "homes", "unlisted"]:
         client(store).create_bucket(Bucket=bucket)

@@ -4,10 +4,12 @@ use aws_sdk_s3::Client;
 use aws_sdk_s3::config::RequestChecksumCalculation;
 use aws_sdk_s3::primitives::{ByteStream, DateTime};
 use aws_sdk_s3::types::{
-    ChecksumMode, ChecksumType, CompletedMultipartUpload, CompletedPart, MultipartUpload, ObjectAttributes,
+    BucketLifecycleConfiguration, ChecksumMode, ChecksumType, CompletedMultipartUpload, CompletedPart,
+    ExpirationStatus, LifecycleExpiration, LifecycleRule, LifecycleRuleFilter, MultipartUpload, ObjectAttributes,
+    ServerSideEncryption,
 };
 
-use crate::support::{code, pattern, status, test_bucket};
+use crate::support::{code, enable_versioning, pattern, status, test_bucket};
 
 const PART: usize = 5 * 1024 * 1024;
 
@@ -228,4 +230,26 @@ async fn an_upload_without_checksums_has_one_of_the_whole() {
     let attributes = client.get_object_attributes().bucket(&bucket).key("k");
     let attributes = attributes.object_attributes(ObjectAttributes::Checksum).send().await.unwrap();
     assert_eq!(attributes.checksum().unwrap().checksum_crc64_nvme(), whole.checksum_crc64_nvme());
+}
+
+/// A client repeats a completion whose response took too long for it.
+#[tokio::test]
+async fn a_repeated_completion_has_the_headers_of_the_first() {
+    let (client, bucket) = test_bucket().await;
+    enable_versioning(&client, &bucket).await;
+    let rule =
+        LifecycleRule::builder().status(ExpirationStatus::Enabled).filter(LifecycleRuleFilter::builder().build());
+    let rule = rule.id("month").expiration(LifecycleExpiration::builder().days(30).build()).build().unwrap();
+    let rules = BucketLifecycleConfiguration::builder().rules(rule).build().unwrap();
+    client.put_bucket_lifecycle_configuration().bucket(&bucket).lifecycle_configuration(rules).send().await.unwrap();
+    let create = client.create_multipart_upload().bucket(&bucket).key("k");
+    let created = create.server_side_encryption(ServerSideEncryption::Aes256).send().await.unwrap();
+    let upload = created.upload_id().unwrap();
+    let only = part(&client, &bucket, "k", upload, 1, pattern(10, 1)).await;
+    let complete = async || {
+        let request = client.complete_multipart_upload().bucket(&bucket).key("k").upload_id(upload);
+        let done = request.multipart_upload(all(vec![only.clone()])).send().await.unwrap();
+        (done.version_id.unwrap(), done.server_side_encryption.unwrap(), done.expiration.unwrap())
+    };
+    assert_eq!(complete().await, complete().await);
 }

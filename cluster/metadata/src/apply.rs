@@ -87,9 +87,9 @@ pub(super) fn apply(
     let mut draft = Draft::new(view, decisions, voters, range, command);
     let decision = match &command.change {
         Change::System(change) => system_change(&mut draft, change),
-        Change::Owner { owner, change } | Change::DatedOwner { owner, change, .. } => {
-            owner_change(&mut draft, *owner, change)
-        }
+        Change::Owner { owner, change }
+        | Change::DatedOwner { owner, change, .. }
+        | Change::RequestedOwner { owner, change, .. } => owner_change(&mut draft, *owner, change),
         // The applier decides changes of its own group, so this one is meant for another group.
         Change::Group { .. } => Err(Refusal::NoSuchGroup.into()),
     };

@@ -13,6 +13,7 @@ use crate::expiry::LatestTime;
 use crate::field::Field;
 use crate::id::{GroupId, OwnerKey, RequestId};
 use crate::membership::RangeRecord;
+use crate::notification::EventRequest;
 use crate::owner_change::OwnerChange;
 use crate::system_change::SystemChange;
 use crate::tree::command::TreeChange;
@@ -45,6 +46,9 @@ pub enum Change {
     /// `Owner`, from level 3 on, while the time is in doubt: it may be as late as `date_ms`.
     #[tag(4)]
     DatedOwner { owner: OwnerKey, date_ms: u64, change: OwnerChange },
+    /// `DatedOwner`, from level 4 on, with the request that the events of the change name.
+    #[tag(5)]
+    RequestedOwner { owner: OwnerKey, date_ms: u64, request: EventRequest, change: OwnerChange },
 }
 
 /// Changes of an owners' group as a whole.
@@ -77,21 +81,23 @@ impl Change {
                     | SystemChange::CreateKeyAsAdmin { .. }
                     | SystemChange::ReplaceKey { .. }
             ),
-            Self::Owner { change, .. } | Self::DatedOwner { change, .. } => match change {
-                OwnerChange::Tree { change, .. }
-                | OwnerChange::TreeBelow { change, .. }
-                | OwnerChange::TreeThroughTeam { change, .. }
-                | OwnerChange::TreeShared { change, .. } => {
-                    matches!(
-                        change,
-                        TreeChange::Move { .. }
-                            | TreeChange::Untrash { .. }
-                            | TreeChange::LinkCopy { .. }
-                            | TreeChange::Transfer { step: TransferStep::Arrive { .. }, .. }
-                    )
+            Self::Owner { change, .. } | Self::DatedOwner { change, .. } | Self::RequestedOwner { change, .. } => {
+                match change {
+                    OwnerChange::Tree { change, .. }
+                    | OwnerChange::TreeBelow { change, .. }
+                    | OwnerChange::TreeThroughTeam { change, .. }
+                    | OwnerChange::TreeShared { change, .. } => {
+                        matches!(
+                            change,
+                            TreeChange::Move { .. }
+                                | TreeChange::Untrash { .. }
+                                | TreeChange::LinkCopy { .. }
+                                | TreeChange::Transfer { step: TransferStep::Arrive { .. }, .. }
+                        )
+                    }
+                    other => matches!(other, OwnerChange::DropBucket { .. }),
                 }
-                other => matches!(other, OwnerChange::DropBucket { .. }),
-            },
+            }
             Self::Group { .. } => false,
         }
     }
@@ -101,7 +107,7 @@ impl Command {
     /// Returns the date of what the command writes. It is never before `time_ms`.
     pub fn date_ms(&self) -> u64 {
         match self.change {
-            Change::DatedOwner { date_ms, .. } => date_ms.max(self.time_ms),
+            Change::DatedOwner { date_ms, .. } | Change::RequestedOwner { date_ms, .. } => date_ms.max(self.time_ms),
             Change::System(_) | Change::Owner { .. } | Change::Group { .. } => self.time_ms,
         }
     }

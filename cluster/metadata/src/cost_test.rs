@@ -143,7 +143,9 @@ fn kinds_of(change: &Change) -> Vec<(&'static str, u8, String)> {
         Change::System(outer @ SystemChange::ChangeIamUser { change, .. }) => vec![kind(outer), kind(change)],
         Change::System(change) => vec![kind(change)],
         Change::Group { change, .. } => vec![kind(change)],
-        Change::Owner { change: outer, .. } | Change::DatedOwner { change: outer, .. } => match outer {
+        Change::Owner { change: outer, .. }
+        | Change::DatedOwner { change: outer, .. }
+        | Change::RequestedOwner { change: outer, .. } => match outer {
             OwnerChange::Tree { change, .. } => vec![kind(outer), kind(change)],
             _ => vec![kind(outer)],
         },

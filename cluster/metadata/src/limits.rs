@@ -238,6 +238,11 @@ static TABLE: &[Row] = &[
             "Refused.problem",
         ],
     ),
+    row(
+        "the description of the request",
+        256,
+        &["EventRequest.principal_id", "EventRequest.source_ip", "EventRequest.request_id"],
+    ),
     row("the mail address", 254, &["SetMailAddress.address", "InviteUser.address", "SendMailLink.address"]),
     row("the user name", characters(USER_NAME_CHARACTERS), &["InviteUser.name", "MailNote.by"]),
     row("the mail", 8 << 10, &["InviteUser.sealed", "SendMailLink.sealed", "MailNote.sealed", "AlarmNews.sealed"]),

@@ -186,6 +186,18 @@ pub struct EventRecord {
     /// Clients see it instead of `version`.
     #[since(level = 3)]
     pub alias: Option<VersionAlias>,
+    /// `None` if no request has caused the event, or if an older release has recorded it.
+    #[since(level = 4)]
+    pub request: Option<EventRequest>,
+}
+
+/// The request that has caused an event, in the words of its message.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Field)]
+pub struct EventRequest {
+    pub principal_id: String,
+    /// Empty if only a proxy knows the address.
+    pub source_ip: String,
+    pub request_id: String,
 }
 
 /// The events of one owner's buckets that a target did not get.

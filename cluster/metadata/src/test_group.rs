@@ -177,7 +177,9 @@ impl TestGroup {
 fn check_effects(view: &dyn MetadataView, change: &Change, writes: &[Write]) {
     let effects = match change {
         Change::System(change) => change.effects(),
-        Change::Owner { change, .. } | Change::DatedOwner { change, .. } => change.effects(),
+        Change::Owner { change, .. } | Change::DatedOwner { change, .. } | Change::RequestedOwner { change, .. } => {
+            change.effects()
+        }
         Change::Group { .. } => return,
     };
     for write in writes {

@@ -54,7 +54,10 @@ impl Admission {
             if write != WriteFor::Changing && self.disk.has_journal() && group.majority_lacks_reserve() {
                 return Err(Error::new(ErrorKind::Full, "the disks of too many voters are full"));
             }
-            if let Change::Owner { owner, .. } | Change::DatedOwner { owner, .. } = change {
+            if let Change::Owner { owner, .. }
+            | Change::DatedOwner { owner, .. }
+            | Change::RequestedOwner { owner, .. } = change
+            {
                 group.count_work(*owner);
             }
         }
@@ -73,7 +76,9 @@ fn is_timely(command: &Command, now: TimeRange) -> bool {
 /// do references to bytes that are stored already or on other disks. Deletes go on for longest.
 fn write_for(change: &Change) -> WriteFor {
     match change {
-        Change::Owner { change, .. } | Change::DatedOwner { change, .. } => of_owner(change),
+        Change::Owner { change, .. } | Change::DatedOwner { change, .. } | Change::RequestedOwner { change, .. } => {
+            of_owner(change)
+        }
         Change::System(_) | Change::Group { .. } => WriteFor::Changing,
     }
 }

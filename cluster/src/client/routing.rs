@@ -41,7 +41,9 @@ impl Routing {
     pub fn group_of(&self, change: &Change) -> GroupId {
         match change {
             Change::System(_) => GroupId::SYSTEM,
-            Change::Owner { owner, .. } | Change::DatedOwner { owner, .. } => self.placement.group_of(*owner),
+            Change::Owner { owner, .. } | Change::DatedOwner { owner, .. } | Change::RequestedOwner { owner, .. } => {
+                self.placement.group_of(*owner)
+            }
             Change::Group { group, .. } => *group,
         }
     }

@@ -195,6 +195,7 @@ fn events_of(user: UserId) -> Vec<Event> {
         bytes: None,
         etag: None,
         alias: None,
+        request: None,
     };
     (0..TOLD_AT_ONCE as u64).map(|clock| Event { user, clock, record: record(clock) }).collect()
 }

@@ -42,6 +42,7 @@ pub struct FormRequest<'a> {
     pub bucket_url: &'a str,
     pub headers: &'a HeaderMap,
     pub query: &'a Query,
+    pub request_id: &'a str,
     pub origin: RequestOrigin,
     pub body: Incoming,
 }
@@ -95,7 +96,8 @@ pub async fn post_object(
         target: Target::Object { bucket: target.bucket.clone(), key: target.key.as_str().to_owned() },
         query: Query::default(),
     };
-    let Admission { principal, restricted, .. } = authorize_and_count(services, sender, &route, &headers).await?;
+    let Admission { principal, restricted, .. } =
+        authorize_and_count(services, sender, &route, &headers, request.request_id).await?;
     let actor = (&principal, restricted.as_ref());
     options.acl = NewObject::of_put(&options).admit(services, actor, &target.bucket, &headers).await?;
     let body = upload(file, file_bytes, &headers)?;

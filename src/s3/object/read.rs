@@ -206,7 +206,7 @@ pub async fn get_object(services: &Services, request: Request) -> Result<Reply> 
         };
         let mut reply = reply::with_body(read.status(), ReplyBody::object(opened, bytes));
         read.write_headers(services, &request, reply.headers_mut()).await?;
-        services.read_events.report(OBJECT_GET, request.principal.user, &read.found).await;
+        services.read_events.report(OBJECT_GET, &request.principal, &read.found).await;
         return Ok(reply);
     }
     Err(Error::Vanished.into())
@@ -218,7 +218,7 @@ pub async fn head_object(services: &Services, request: Request) -> Result<Reply>
         Decided::Read(read) => {
             let mut reply = reply::empty(read.status());
             read.write_headers(services, &request, reply.headers_mut()).await?;
-            services.read_events.report(OBJECT_HEAD, request.principal.user, &read.found).await;
+            services.read_events.report(OBJECT_HEAD, &request.principal, &read.found).await;
             Ok(reply)
         }
     }

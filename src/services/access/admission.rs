@@ -301,6 +301,7 @@ impl PolicyService {
             tags_seen: None,
             limits: None,
             author: None,
+            request: None,
         });
         self.hosts.put(now, bucket.as_str().to_owned(), host.clone());
         Ok(Some(host))
@@ -537,6 +538,7 @@ mod tests {
             tags_seen: None,
             limits: None,
             author: None,
+            request: None,
         }
     }
 

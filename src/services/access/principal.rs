@@ -6,6 +6,7 @@ use std::sync::Arc;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::account::iam::{IamKind, IamUserRecord};
+use onggi_cluster::metadata::notification::EventRequest;
 use onggi_cluster::metadata::object::Pairs;
 use onggi_cluster::metadata::tree::Author;
 
@@ -32,6 +33,8 @@ pub struct Principal {
     pub limits: Option<Arc<KeyLimits>>,
     /// Set if a member uses the bucket of a team space in its name.
     pub author: Option<Arc<Author>>,
+    /// The request that events name. Its sender need not be this user.
+    pub request: Option<Arc<EventRequest>>,
 }
 
 /// Returns an account number of 12 digits, like those of Amazon. Every user is an account.
@@ -86,6 +89,7 @@ impl Principal {
             tags_seen: None,
             limits: None,
             author: None,
+            request: None,
         }
     }
 

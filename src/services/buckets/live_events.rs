@@ -7,15 +7,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use onggi_base::http::etag;
-use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::bucket::BucketRecord;
-use onggi_cluster::metadata::notification::{EventKind, names_event};
+use onggi_cluster::metadata::notification::{EventKind, EventRequest, names_event};
 use onggi_cluster::metadata::object::command::VersionSelector;
 use onggi_cluster::metadata::outcome::{ObjectDeleted, ObjectWritten};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use crate::access::principal::Principal;
 use crate::fresh;
 use crate::objects::bucket_view;
 use crate::objects::found::FoundObject;
@@ -30,7 +30,7 @@ const LEASE: Duration = Duration::from_secs(10);
 const WATCHERS_MAX: usize = 1024;
 const BUFFER_BYTES_MAX: usize = 8 << 20;
 /// What an event takes besides its key, roughly.
-const EVENT_BYTES: usize = 320;
+const EVENT_BYTES: usize = 480;
 const PAGE_EVENTS: usize = 500;
 
 /// An event in the words of its message.
@@ -46,6 +46,13 @@ pub struct BucketEvent {
     pub version: Option<String>,
     pub bytes: Option<u64>,
     pub etag: Option<String>,
+    /// These three describe the request. They are empty if it is unknown, as in the events of older releases.
+    #[serde(default)]
+    pub principal_id: String,
+    #[serde(default)]
+    pub source_ip: String,
+    #[serde(default)]
+    pub request_id: String,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -95,12 +102,25 @@ struct Buffer {
 }
 
 impl BucketEvent {
-    fn new(name: &str, owner: UserId, bucket: &str, key: &str) -> Self {
-        let (name, bucket, key) = (name.to_owned(), bucket.to_owned(), key.to_owned());
-        Self { name, time_ms: fresh::unix_ms(), owner: owner.0, bucket, key, ..Self::default() }
+    /// `owner` is the owner of the bucket, in whose name the request runs.
+    fn new(name: &str, owner: &Principal, bucket: &str, key: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            time_ms: fresh::unix_ms(),
+            owner: owner.user.0,
+            bucket: bucket.to_owned(),
+            key: key.to_owned(),
+            ..Self::caused_by(owner.request.as_deref())
+        }
     }
 
-    pub(crate) fn of_read(name: &str, owner: UserId, found: &FoundObject) -> Self {
+    /// Returns an event of which only the request is known.
+    pub fn caused_by(request: Option<&EventRequest>) -> Self {
+        let EventRequest { principal_id, source_ip, request_id } = request.cloned().unwrap_or_default();
+        Self { principal_id, source_ip, request_id, ..Self::default() }
+    }
+
+    pub(crate) fn of_read(name: &str, owner: &Principal, found: &FoundObject) -> Self {
         Self {
             version: (!found.is_null).then(|| found.id_text()),
             bytes: Some(found.object.bytes),
@@ -160,7 +180,7 @@ impl LiveEvents {
     pub(crate) fn written(
         &self,
         kind: EventKind,
-        (owner, bucket): (UserId, &BucketRecord),
+        (owner, bucket): (&Principal, &BucketRecord),
         key: Option<String>,
         written: &ObjectWritten,
     ) {
@@ -176,7 +196,7 @@ impl LiveEvents {
     /// `asked` is the selector of the delete.
     pub(crate) fn deleted(
         &self,
-        (owner, bucket): (UserId, &BucketRecord),
+        (owner, bucket): (&Principal, &BucketRecord),
         key: Option<String>,
         deleted: &ObjectDeleted,
         asked: VersionSelector,
@@ -188,14 +208,14 @@ impl LiveEvents {
         self.add(BucketEvent { version, ..BucketEvent::new(kind.name(), owner, &bucket.name, &key) });
     }
 
-    pub(crate) fn read(&self, name: &str, owner: UserId, found: &FoundObject) {
+    pub(crate) fn read(&self, name: &str, owner: &Principal, found: &FoundObject) {
         if self.is_watched() && !bucket_view::is_drive(&found.bucket) {
             self.add(BucketEvent::of_read(name, owner, found));
         }
     }
 
     /// `name` is `BUCKET_CREATED` or `BUCKET_REMOVED`.
-    pub fn bucket_changed(&self, name: &str, owner: UserId, bucket: &str) {
+    pub fn bucket_changed(&self, name: &str, owner: &Principal, bucket: &str) {
         if self.is_watched() {
             self.add(BucketEvent::new(name, owner, bucket, ""));
         }
@@ -245,7 +265,8 @@ mod tests {
     }
 
     fn put(owner: u64, bucket: &str, key: &str) -> BucketEvent {
-        BucketEvent::new(EventKind::Put.name(), UserId(owner), bucket, key)
+        let name = EventKind::Put.name().to_owned();
+        BucketEvent { name, owner, bucket: bucket.to_owned(), key: key.to_owned(), ..BucketEvent::default() }
     }
 
     #[test]

@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use crate::access::principal::Principal;
 use crate::buckets::live_events::{BucketEvent, LiveEvents};
 use crate::error::Result;
 use crate::metadata_access::MetadataAccess;
@@ -76,7 +77,7 @@ impl ReadEventService {
     }
 
     /// Reports a read to watchers and targets. `name` is that of the event.
-    pub async fn report(&self, name: &'static str, owner: UserId, found: &FoundObject) {
+    pub async fn report(&self, name: &'static str, owner: &Principal, found: &FoundObject) {
         self.live.read(name, owner, found);
         if found.bucket.has_notifications && Box::pin(self.enqueue(name, owner, found)).await.is_err() {
             self.queues.count_dropped(1, "the rules of the bucket could not be read");
@@ -93,7 +94,8 @@ impl ReadEventService {
         self.rules.clear();
     }
 
-    async fn enqueue(&self, name: &'static str, user: UserId, found: &FoundObject) -> Result<()> {
+    async fn enqueue(&self, name: &'static str, principal: &Principal, found: &FoundObject) -> Result<()> {
+        let user = principal.user;
         let (owner, bucket, now) = (found.owner, found.bucket.id, Instant::now());
         let record = match self.rules.get(&(user, bucket), now) {
             Some(known) => known,
@@ -110,7 +112,7 @@ impl ReadEventService {
             && let Some(target) = rule.target()
         {
             self.queues
-                .push(target, ReadEvent { rule: rule.id.clone(), event: BucketEvent::of_read(name, user, found) });
+                .push(target, ReadEvent { rule: rule.id.clone(), event: BucketEvent::of_read(name, principal, found) });
         }
         Ok(())
     }

@@ -109,8 +109,8 @@ impl ObjectService {
             Some(options) => OwnerChange::CopyObjectWith { options, copy },
             None => OwnerChange::CopyObject(copy),
         };
-        let written = self.write(owner, change).await?;
-        self.live.written(EventKind::Copy, (principal.user, &bucket), watched, &written);
+        let written = self.write(principal, (owner, &bucket), change).await?;
+        self.live.written(EventKind::Copy, (principal, &bucket), watched, &written);
         Ok(Written { expiry: expiry(&written), object: written, encryption, alias: None })
     }
 

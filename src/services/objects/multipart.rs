@@ -6,18 +6,18 @@ use std::ops::Range;
 
 use onggi_base::admission::ticket;
 use onggi_cluster::DataClient;
-use onggi_cluster::id::{OwnerKey, UploadId, UserId};
+use onggi_cluster::id::{BucketId, OwnerKey, UploadId, UserId};
 use onggi_cluster::metadata::acl::Acl;
 use onggi_cluster::metadata::bucket::BucketRecord;
-use onggi_cluster::metadata::lifecycle;
+use onggi_cluster::metadata::lifecycle::{self, LifecycleRecord};
 use onggi_cluster::metadata::notification::EventKind;
-use onggi_cluster::metadata::object::command::WriteCondition;
+use onggi_cluster::metadata::object::command::{VersionSelector, WriteCondition};
 use onggi_cluster::metadata::object::import::Origin;
 use onggi_cluster::metadata::object::lock::ObjectLock;
 use onggi_cluster::metadata::object::{
     Checksum, ChecksumAlgorithm, ChecksumType, ObjectHeaders, Pairs, StorageClass, VersionOptions,
 };
-use onggi_cluster::metadata::outcome::{Outcome, Refusal};
+use onggi_cluster::metadata::outcome::{ObjectWritten, Outcome, Refusal};
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::upload::{self, CompleteUpload, NewPart, PartRecord, PartReference, UploadRecord};
 use onggi_storage_engine::format::Level;
@@ -30,8 +30,7 @@ use crate::buckets::lifecycle::{Expiry, of_written};
 use crate::drive::drive_bucket::DriveBucket;
 use crate::error::{Error, Result};
 use crate::fresh;
-use crate::metadata_access::Incoming;
-use crate::metadata_access::MetadataAccess;
+use crate::metadata_access::{InBucket, Incoming, MetadataAccess};
 use crate::name::ObjectTarget;
 use crate::objects::body;
 use crate::objects::found::FoundObject;
@@ -240,32 +239,24 @@ impl MultipartService {
         self.put_part(principal, target, number, customer_key, body).await.map_err(Error::of_source)
     }
 
-    /// Completes the upload once. A repeated request gets the same response, without the expiry. If the request is
-    /// refused, the upload does not change.
+    /// Completes the upload once. A repeated request gets the same response. If the request is refused, the upload does
+    /// not change.
     pub async fn complete(
         &self,
         principal: &Principal,
-        target: UploadTarget,
+        UploadTarget { target, upload: id }: UploadTarget,
         options: CompleteOptions,
     ) -> Result<Written> {
-        let (key, upload) = (target.target.key.as_str().to_owned(), target.upload);
+        let key = target.key.as_str().to_owned();
         let in_bucket = self
             .metadata
-            .read_bucket(principal, &target.target.bucket, move |view, owner, bucket| {
-                let Some(upload) = upload::query::upload(view, owner, bucket.id, &key, upload)? else {
-                    return Ok(None);
-                };
-                Ok(Some((lifecycle::query::lifecycle_of(view, owner, bucket)?, upload)))
+            .read_bucket(principal, &target.bucket, move |view, owner, bucket| {
+                let upload = upload::query::upload(view, owner, bucket.id, &key, id)?;
+                Ok((lifecycle::query::lifecycle_of(view, owner, bucket)?, upload))
             })
             .await?;
-        let (rules, upload) = in_bucket.found.unzip();
+        let InBucket { owner, bucket, found: (rules, upload) } = in_bucket;
         self.metadata.require_condition(&options.condition).await?;
-        let live = &self.objects.live;
-        // A repeated request finds no upload.
-        let is_told = upload.as_ref().is_some_and(|upload| upload.options.origin.is_none());
-        let watched = live.key_if_watched(&in_bucket.bucket, target.target.key.as_str()).filter(|_| is_told);
-        let mut alias = upload.as_ref().and_then(|upload| upload.options.alias());
-        let repeated_key = upload.is_none().then(|| target.target.key.as_str().to_owned());
         if let (Some(sent), Some(upload)) = (&options.customer_key, &upload) {
             CustomerKey::check(Some(sent), upload.options.customer_key.as_ref())?;
         }
@@ -273,12 +264,10 @@ impl MultipartService {
         if let Some(name) = encryption.named_key() {
             self.encryption.require_key(principal.user, name).await?;
         }
-        let tags = upload.map(|upload| upload.tags).unwrap_or_default();
-        let expiry = of_written(rules.flatten(), target.target.key.as_str(), &tags);
         let complete = CompleteUpload {
-            bucket: in_bucket.bucket.id,
-            key: target.target.key.into_string(),
-            upload: target.upload,
+            bucket: bucket.id,
+            key: target.key.as_str().to_owned(),
+            upload: id,
             condition: options.condition,
             parts: options.parts,
             checksum: options.checksum,
@@ -286,30 +275,54 @@ impl MultipartService {
             expected_bytes: options.expected_bytes,
             random: fresh::random(),
         };
-        if bucket_view::is_drive(&in_bucket.bucket) {
-            let (metadata, owner, bucket) = (&self.metadata, in_bucket.owner, &in_bucket.bucket);
-            let object = DriveBucket { metadata, principal, owner, bucket }.complete(complete).await?;
-            return Ok(Written { object, expiry: None, encryption, alias });
-        }
-        match self.metadata.commit(in_bucket.owner, OwnerChange::CompleteUpload(complete)).await? {
-            Outcome::ObjectWritten(written) => {
-                live.written(
-                    EventKind::CompleteMultipartUpload,
-                    (principal.user, &in_bucket.bucket),
-                    watched,
-                    &written,
-                );
-                if let Some(key) = repeated_key {
-                    let (owner, bucket, version) = (in_bucket.owner, in_bucket.bucket.id, written.version);
-                    let read = self
-                        .metadata
-                        .read_owner(owner, move |view| bucket_view::alias_of(view, owner, bucket, &key, version));
-                    alias = Box::pin(read).await?;
-                }
-                Ok(Written { expiry: expiry(&written), object: written, encryption, alias })
+        let object = if bucket_view::is_drive(&bucket) {
+            DriveBucket { metadata: &self.metadata, principal, owner, bucket: &bucket }.complete(complete).await?
+        } else {
+            let change = OwnerChange::CompleteUpload(complete);
+            match self.metadata.commit_in_bucket(principal, (owner, &bucket), change).await? {
+                Outcome::ObjectWritten(written) => written,
+                outcome => return Err(Error::unexpected(outcome)),
             }
-            outcome => Err(Error::unexpected(outcome)),
+        };
+        // A repeated request finds no upload.
+        let Some(upload) = upload else {
+            return Box::pin(self.repeated_completion(principal, &target, (owner, bucket.id), rules, object)).await;
+        };
+        if upload.options.origin.is_none() {
+            let live = &self.objects.live;
+            let watched = live.key_if_watched(&bucket, target.key.as_str());
+            live.written(EventKind::CompleteMultipartUpload, (principal, &bucket), watched, &object);
         }
+        let expiry = of_written(rules, target.key.as_str(), &upload.tags)(&object);
+        Ok(Written { object, expiry, encryption, alias: upload.options.alias() })
+    }
+
+    /// Takes what the first response had from the upload out of its version, unless that is gone, too.
+    async fn repeated_completion(
+        &self,
+        principal: &Principal,
+        target: &ObjectTarget,
+        (owner, bucket): (OwnerKey, BucketId),
+        rules: Option<LifecycleRecord>,
+        object: ObjectWritten,
+    ) -> Result<Written> {
+        let key = target.key.as_str().to_owned();
+        let version = object.version;
+        let read_alias =
+            self.metadata.read_owner(owner, move |view| bucket_view::alias_of(view, owner, bucket, &key, version));
+        // An imported version is found only by its alias.
+        let selector = read_alias.await?.map_or(VersionSelector::Id(version), VersionSelector::Alias);
+        let found = match self.objects.find(principal, target, selector).await {
+            Ok(found) => found,
+            Err(Error::Refused(_)) => {
+                return Ok(Written { object, expiry: None, encryption: Encryption::None, alias: None });
+            }
+            Err(error) => return Err(error),
+        };
+        // A completion says nothing of a key of the client.
+        let encryption = if found.customer_key_check.is_some() { Encryption::None } else { found.encryption() };
+        let expiry = of_written(rules, target.key.as_str(), &found.object.tags)(&object);
+        Ok(Written { object, expiry, encryption, alias: found.alias })
     }
 
     /// With `initiated_s`, only aborts an upload that was begun at this time.

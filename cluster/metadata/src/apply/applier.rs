@@ -77,7 +77,10 @@ impl Applier {
 
     fn is_elsewhere(&self, change: &Change) -> bool {
         match (change, self.range) {
-            (Change::Owner { owner, .. } | Change::DatedOwner { owner, .. }, Some(range)) => !range.contains(*owner),
+            (
+                Change::Owner { owner, .. } | Change::DatedOwner { owner, .. } | Change::RequestedOwner { owner, .. },
+                Some(range),
+            ) => !range.contains(*owner),
             _ => false,
         }
     }

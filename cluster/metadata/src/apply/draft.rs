@@ -5,12 +5,13 @@ use onggi_storage_engine::format::{Level, Record};
 
 use super::Write;
 use crate::apply::request_ring::DecisionsRecord;
-use crate::command::Command;
+use crate::command::{Change, Command};
 use crate::error::Result;
 use crate::expiry::LatestTime;
 use crate::id::{BlobId, RequestId, VersionId};
 use crate::membership::RangeRecord;
 use crate::membership::groups::VoterSets;
+use crate::notification::EventRequest;
 use crate::view::{KeyRange, MetadataView, Overlay, first_keys, record};
 
 /// Changed rows at which a command begins no further item of a list. One item adds the rows of its parts at most.
@@ -32,6 +33,8 @@ pub(crate) struct Draft<'a> {
     /// The time by which grants are dated and expire.
     pub(crate) latest: LatestTime,
     pub(crate) request: RequestId,
+    /// The request that the events of this command name.
+    pub(crate) event_request: Option<EventRequest>,
     /// Voters of the group at the command's place in the log.
     pub(crate) voters: &'a VoterSets,
     /// The owners of the group. `None`: it was never split.
@@ -55,6 +58,10 @@ impl<'a> Draft<'a> {
             earliest_ms: command.time_ms,
             latest: command.latest(),
             request: command.request,
+            event_request: match &command.change {
+                Change::RequestedOwner { request, .. } => Some(request.clone()),
+                _ => None,
+            },
             voters,
             range,
         }

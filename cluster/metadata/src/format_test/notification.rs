@@ -75,5 +75,6 @@ fn event(kind: EventKind) -> EventRecord {
         bytes: Some(300),
         etag: Some(ETag { md5: [7; 16], parts: Some(2) }),
         alias: None,
+        request: None,
     }
 }

@@ -59,7 +59,9 @@ pub(super) fn samples_of(records: Vec<Sample>, outcomes: Vec<Outcome>, commands:
                     matches!(setting, BucketSetting::Tags(_) | BucketSetting::Cors(_) | BucketSetting::Policy(_));
                 format!("Set{}{}", if of_bucket { "Bucket" } else { "" }, name_of(format!("{setting:?}")))
             }
-            Change::Owner { change, .. } | Change::DatedOwner { change, .. } => name_of(format!("{change:?}")),
+            Change::Owner { change, .. }
+            | Change::DatedOwner { change, .. }
+            | Change::RequestedOwner { change, .. } => name_of(format!("{change:?}")),
             Change::Group { change, .. } => name_of(format!("{change:?}")),
         };
         samples.push(Sample::of_command(&name, &command));

@@ -131,6 +131,7 @@ impl BucketDraft<'_, '_> {
                 bytes: object.map(|object| object.bytes),
                 etag: object.map(|object| object.etag),
                 alias: record.and_then(|record| record.options.alias()),
+                request: self.draft.event_request.clone(),
             };
             let clock = self.draft.next_clock();
             self.draft.put(space.event(target, clock), &event);
