@@ -131,6 +131,9 @@ impl MetadataClient {
             (Change::Owner { owner, change }, _) if latest_ms > time_ms && self.level() >= Level(3) => {
                 Change::DatedOwner { owner, date_ms: latest_ms, change }
             }
+            (Change::System(change), _) if latest_ms > time_ms && self.level() >= Level(4) => {
+                Change::DatedSystem { latest_ms, change }
+            }
             (change, _) => change,
         };
         let request = self.new_request_id(time_ms);

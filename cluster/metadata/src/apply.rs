@@ -86,7 +86,7 @@ pub(super) fn apply(
 ) -> Result<Decided> {
     let mut draft = Draft::new(view, decisions, voters, range, command);
     let decision = match &command.change {
-        Change::System(change) => system_change(&mut draft, change),
+        Change::System(change) | Change::DatedSystem { change, .. } => system_change(&mut draft, change),
         Change::Owner { owner, change }
         | Change::DatedOwner { owner, change, .. }
         | Change::RequestedOwner { owner, change, .. } => owner_change(&mut draft, *owner, change),

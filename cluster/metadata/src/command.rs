@@ -49,6 +49,9 @@ pub enum Change {
     /// `DatedOwner`, from level 4 on, with the request that the events of the change name.
     #[tag(5)]
     RequestedOwner { owner: OwnerKey, date_ms: u64, request: EventRequest, change: OwnerChange },
+    /// `System`, from level 4 on, while the time is in doubt: grants expire as if it were `latest_ms`.
+    #[tag(6)]
+    DatedSystem { latest_ms: u64, change: SystemChange },
 }
 
 /// Changes of an owners' group as a whole.
@@ -70,7 +73,7 @@ impl Change {
     /// Whether the outcome can be `Unfinished`.
     pub fn may_be_unfinished(&self) -> bool {
         match self {
-            Self::System(change) => matches!(
+            Self::System(change) | Self::DatedSystem { change, .. } => matches!(
                 change,
                 SystemChange::DeleteUser { .. }
                     | SystemChange::ForgetUser { .. }
@@ -108,13 +111,18 @@ impl Command {
     pub fn date_ms(&self) -> u64 {
         match self.change {
             Change::DatedOwner { date_ms, .. } | Change::RequestedOwner { date_ms, .. } => date_ms.max(self.time_ms),
-            Change::System(_) | Change::Owner { .. } | Change::Group { .. } => self.time_ms,
+            Change::System(_) | Change::DatedSystem { .. } | Change::Owner { .. } | Change::Group { .. } => {
+                self.time_ms
+            }
         }
     }
 
     /// Returns the time by which the command dates and checks grants.
     pub fn latest(&self) -> LatestTime {
-        LatestTime { unix_ms: self.date_ms() }
+        match self.change {
+            Change::DatedSystem { latest_ms, .. } => LatestTime { unix_ms: latest_ms.max(self.time_ms) },
+            _ => LatestTime { unix_ms: self.date_ms() },
+        }
     }
 
     /// Encodes the command in the form that every release can read.

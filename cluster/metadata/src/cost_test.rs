@@ -141,7 +141,7 @@ fn kinds_of(change: &Change) -> Vec<(&'static str, u8, String)> {
     }
     match change {
         Change::System(outer @ SystemChange::ChangeIamUser { change, .. }) => vec![kind(outer), kind(change)],
-        Change::System(change) => vec![kind(change)],
+        Change::System(change) | Change::DatedSystem { change, .. } => vec![kind(change)],
         Change::Group { change, .. } => vec![kind(change)],
         Change::Owner { change: outer, .. }
         | Change::DatedOwner { change: outer, .. }

@@ -176,7 +176,7 @@ impl TestGroup {
 /// Checks what the definition of a command states against what it writes. `view` is the state before the command.
 fn check_effects(view: &dyn MetadataView, change: &Change, writes: &[Write]) {
     let effects = match change {
-        Change::System(change) => change.effects(),
+        Change::System(change) | Change::DatedSystem { change, .. } => change.effects(),
         Change::Owner { change, .. } | Change::DatedOwner { change, .. } | Change::RequestedOwner { change, .. } => {
             change.effects()
         }

@@ -67,7 +67,8 @@ impl Admission {
 
 /// An early date lets what an owner writes expire early. A retry keeps its time, however old that is.
 fn is_timely(command: &Command, now: TimeRange) -> bool {
-    let may_be_early = command.retry || matches!(command.change, Change::System(_) | Change::Group { .. });
+    let may_be_early = command.retry
+        || matches!(command.change, Change::System(_) | Change::DatedSystem { .. } | Change::Group { .. });
     command.date_ms() <= now.latest_ms + FAR_OFF_MS
         && (may_be_early || command.date_ms() >= now.earliest_ms.saturating_sub(FAR_OFF_MS))
 }
@@ -79,7 +80,7 @@ fn write_for(change: &Change) -> WriteFor {
         Change::Owner { change, .. } | Change::DatedOwner { change, .. } | Change::RequestedOwner { change, .. } => {
             of_owner(change)
         }
-        Change::System(_) | Change::Group { .. } => WriteFor::Changing,
+        Change::System(_) | Change::DatedSystem { .. } | Change::Group { .. } => WriteFor::Changing,
     }
 }
 

@@ -40,7 +40,7 @@ impl Routing {
     /// The group that decides a change, as far as this node knows.
     pub fn group_of(&self, change: &Change) -> GroupId {
         match change {
-            Change::System(_) => GroupId::SYSTEM,
+            Change::System(_) | Change::DatedSystem { .. } => GroupId::SYSTEM,
             Change::Owner { owner, .. } | Change::DatedOwner { owner, .. } | Change::RequestedOwner { owner, .. } => {
                 self.placement.group_of(*owner)
             }

@@ -49,7 +49,7 @@ pub(super) fn samples_of(records: Vec<Sample>, outcomes: Vec<Outcome>, commands:
     }
     for command in commands {
         let name = match &command.change {
-            Change::System(change) => name_of(format!("{change:?}")),
+            Change::System(change) | Change::DatedSystem { change, .. } => name_of(format!("{change:?}")),
             Change::Owner { change: OwnerChange::Tree { change, .. }, .. } => {
                 format!("tree: {}", name_of(format!("{change:?}")))
             }

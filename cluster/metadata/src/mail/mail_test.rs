@@ -4,6 +4,7 @@ use onggi_storage_engine::format::Level;
 use super::{AlarmNews, MailChange, MailKind, MailLanguage, MailNote, MailResult, QueuedMailRecord, query};
 use crate::account::person::PersonChange;
 use crate::account::{PasswordHash, SetPassword};
+use crate::command::Change;
 use crate::id::UserId;
 use crate::outcome::{Outcome, Refusal};
 use crate::system_change::SystemChange;
@@ -76,6 +77,27 @@ fn the_language_follows_the_page_until_one_is_chosen() {
     assert_eq!(after_page(None, MailLanguage::Korean), MailLanguage::Korean);
     assert_eq!(after_page(Some(MailLanguage::Korean), MailLanguage::English), MailLanguage::Korean);
     assert_eq!(after_page(None, MailLanguage::English), MailLanguage::Korean);
+}
+
+#[test]
+fn a_link_is_dated_and_expires_by_the_latest_time() {
+    let mut group = group();
+    let mut commit_at = |latest_ms: u64, change: MailChange| {
+        let command = group.command(Change::DatedSystem { latest_ms, change: SystemChange::ChangeMail(change) });
+        group.apply(&[command]).remove(0)
+    };
+    let link = MailChange::SendMailLink {
+        user: ANN,
+        kind: MailKind::Password,
+        address: ADDRESS.to_owned(),
+        sign_ins: Some(1),
+        token: [1; 32],
+        sealed: Bytes::new(),
+    };
+    assert_eq!(commit_at(12 * HOUR_MS, link), Outcome::Done);
+    let open = MailChange::UseMailLink { user: ANN, token: [1; 32], password: Some(hash()) };
+    assert_eq!(commit_at(13 * HOUR_MS, open.clone()), Outcome::Refused(Refusal::NoSuchMailLink));
+    assert_eq!(commit_at(13 * HOUR_MS - 1, open), Outcome::Done);
 }
 
 #[test]
