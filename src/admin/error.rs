@@ -124,6 +124,7 @@ impl From<AccountError> for AdminError {
         match error {
             AccountError::Service(error) => error.into(),
             AccountError::PasswordRule(rule) => Self::invalid(rule),
+            AccountError::Invalid(problem) => Self::invalid(problem.to_owned()),
             AccountError::Busy => Self::unavailable("too many password checks at once: try again in a second"),
             error => {
                 tracing::error!(%error, "admin request failed");

@@ -76,7 +76,7 @@ class Slapd(Directory):
     def __init__(self, folder: Path):
         super().__init__(folder, "127.0.0.1", free_ports(2), f"cn=admin,{BASE}")
         schemas = "\n".join(f"include /etc/ldap/schema/{name}.schema" for name in ["core", "cosine", "nis", "inetorgperson"])
-        (folder / "slapd.conf").write_text(f"""{schemas}
+        self.settings = f"""{schemas}
 modulepath /usr/lib/ldap
 moduleload back_mdb
 moduleload ppolicy
@@ -91,10 +91,13 @@ rootdn {self.admin}
 rootpw "{PASSWORD}"
 overlay ppolicy
 access to attrs=userPassword by * auth
-access to * by dn.exact={self.reader} read by * auth
-""")
+"""
 
-    def start(self) -> None:
+    def start(self, hidden="") -> None:
+        """`hidden` is what the reader may not see, as in an `access to` line. A running server is restarted."""
+        self.stop()
+        rules = [f"access to {hidden} by * auth"] if hidden else []
+        (self.folder / "slapd.conf").write_text("\n".join([self.settings, *rules, f"access to * by dn.exact={self.reader} read by * auth\n"]))
         self.launch("slapd", "-d", "none", "-f", self.folder / "slapd.conf", "-h", f"{self.url} {self.tls_url}")
 
     def found(self) -> None:

@@ -28,7 +28,8 @@ ORIGIN, SECRET, NEW = "https://drive.example", "the password of the relay", "ano
 
 
 class Relay:
-    """Refuses mail for gone@, defers that for full@, and does not relay that for far@."""
+    """Refuses mail for gone@, defers that for full@, and does not relay that for far@. It refuses the sender of
+    mail for picky@ only after the content."""
 
     def __init__(self, folder: Path, stack: ExitStack, security="starttls"):
         self.port, self.security, self.mails, self.controller = free_ports(1)[0], security, [], None
@@ -72,6 +73,8 @@ class Relay:
         return answers.get(address.split("@")[0], "250 OK")
 
     async def handle_DATA(self, server, session, envelope):
+        if envelope.rcpt_tos == ["picky@example.com"]:
+            return "554 Message rejected: the address is not verified"
         self.mails.append((envelope.rcpt_tos, envelope.content, email.message_from_bytes(envelope.content, policy=email.policy.default)))
         return "250 OK"
 
@@ -316,12 +319,13 @@ def test_a_refusal_is_shown_and_blocks_nothing(office):
 
 
 def test_mail_that_is_not_relayed_waits_and_blocks_nothing(office):
-    for name in ("far", "near"):
+    for name in ("far", "picky", "near"):
         office.admin("mail", "invite", f"{name}@example.com")
     office.relay.mail("near", 1)
     wait_until("the status says why", lambda: "Relay access denied" in (office.admin("mail", "status")["problem"] or ""))
-    office.settles(waiting=1)
-    office.admin("user", "delete", "far@example.com")
+    office.settles(waiting=2)
+    for name in ("far", "picky"):
+        office.admin("user", "delete", f"{name}@example.com")
 
 
 def test_without_a_server_the_admin_passes_the_link_on(drive_server):

@@ -268,6 +268,14 @@ def test_claims_name_groups_and_policies(company):
     for bucket in ("by-group", "by-policy"):
         session.put_object(Bucket=bucket, Key="k")
     assert code_of(session.put_object, Bucket="by-nothing", Key="k") == "AccessDenied"
+    # Another spelling of a group gets its Deny, and none of its rights.
+    mixed = [{"Effect": effect, "Action": "s3:PutObject", "Resource": f"arn:aws:s3:::{bucket}/*"} for effect, bucket in [("Deny", "by-policy"), ("Allow", "by-nothing")]]
+    iam.create_group(GroupName="temps")
+    iam.put_group_policy(GroupName="temps", PolicyName="mixed", PolicyDocument=policy(*mixed))
+    company.provider.hire("ida", ["staff", "potters", "Temps"], policy="glaze")
+    temp = company.assume("arn:aws:iam:::role/claims", company.provider.id_token("ida"))
+    temp.put_object(Bucket="by-group", Key="k")
+    assert [code_of(temp.put_object, Bucket=bucket, Key="k") for bucket in ("by-policy", "by-nothing")] == ["AccessDenied"] * 2
     iam.delete_group_policy(GroupName="potters", PolicyName="write")
     assert code_of(session.put_object, Bucket="by-group", Key="k") == "AccessDenied"
     company.provider.hire("hal", policy="unknown,aws/AmazonS3FullAccess")

@@ -307,3 +307,28 @@ def test_a_removed_manager_keeps_only_links_that_others_can_revoke(server, peopl
     admin(server, "space", "add", "vault", "eve", "--role", "viewer")
     eve.session.post(server.web + "/shared/leave", json={"root": root}, headers=eve.user.headers, auth=lambda request: request, timeout=60).raise_for_status()
     assert eve.status("GET", file) == 404, "who leaves first keeps no more than who is removed"
+
+
+def test_who_loses_a_space_with_a_team_loses_the_shares_inside(server, people):
+    mia, ed, vic, eve = people
+    root, file = found(server, people, "annex"), at("annex", "/open/a.txt")
+    assert [mia.status("MKCOL", at("annex", "/open")), mia.status("PUT", file, b"a")] == [201, 201]
+    admin(server, "team", "add", "annex", "vic")
+
+    def keeps(person) -> bool:
+        return any(one["name"] == "open" and one["owner"] == "annex" for one in post(person, "/shared/list").json()["folders"])
+
+    for name in ("vic", "eve"):
+        post(mia, "/members/set", root, path="/open", user=name).raise_for_status()
+    with pytest.raises(subprocess.CalledProcessError):
+        admin(server, "team", "remove", "annex", "eve")
+    for way_out in (["team", "remove", "annex", "ed"], ["space", "remove", "annex", "annex", "--team"], ["team", "delete", "annex"]):
+        admin(server, "team", "add", "annex", "ed")
+        admin(server, "space", "add", "annex", "annex", "--team")
+        post(mia, "/members/set", root, path="/open", user="ed").raise_for_status()
+        if way_out[0] == "space":
+            post(mia, "/members/set_team", root, path="/open", team="annex").raise_for_status()
+        assert keeps(ed)
+        admin(server, *way_out)
+        assert (keeps(ed), ed.status("GET", file)) == (False, 404), way_out
+    assert keeps(vic) and keeps(eve), "a member in person, and a guest"
