@@ -182,7 +182,7 @@ keys! {
             backup: Copied, regions: Decides, split: Stays, delete: Deleted, quota: Free, bytes: None, key: None;
         /// `PersonRecord`
         0x23 person = Person(UserId), persons();
-            backup: Copied, regions: Local, split: Stays, delete: Deleted, quota: Free, bytes: None, key: Sealed;
+            backup: Copied, regions: Decides, split: Stays, delete: Deleted, quota: Free, bytes: None, key: Sealed;
         /// `UserId` of the person whom an identity provider knows under this name.
         0x24 subject = Subject { subject: String };
             backup: Copied, regions: Local, split: Stays, delete: Deleted, quota: Free, bytes: None, key: None;

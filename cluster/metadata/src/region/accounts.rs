@@ -210,3 +210,44 @@ fn remove_key(draft: &mut Draft<'_>, user: UserId, access_key: &str) -> Decision
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::test_group::TestGroup;
+    use crate::testing::{access_key, initialization};
+
+    const ANN: UserId = UserId(2);
+
+    /// Returns whether the revision rises for a key from an admin, for a new secret, and for a change of no account.
+    fn raised_at(level: Level) -> [bool; 3] {
+        let mut group = TestGroup::new();
+        group.level = level;
+        group.commit_system(initialization());
+        group.commit_system(SystemChange::CreateUser { name: "ann".to_owned(), admin: false, quota_bytes: None });
+        let key = access_key("K", ANN);
+        let renewed = AccessKeyRecord { sealed_secret: Bytes::from_static(b"another"), ..key.clone() };
+        let changes = [
+            SystemChange::CreateKeyAsAdmin { key, rights: None, expires_ms: None, maker: "root".to_owned() },
+            SystemChange::ReplaceKey { key: renewed, rights: None, expires_ms: None },
+            SystemChange::MarkNotified { user: ANN },
+        ];
+        changes.map(|change| {
+            let before = query::accounts_revision(&group.records).unwrap();
+            assert_eq!(group.commit_system(change), Outcome::Done);
+            query::accounts_revision(&group.records).unwrap() > before
+        })
+    }
+
+    #[test]
+    fn any_command_that_writes_an_account_makes_the_regions_compare() {
+        assert_eq!(raised_at(Level(4)), [true, true, false]);
+    }
+
+    #[test]
+    fn a_cluster_that_is_being_upgraded_writes_what_its_older_nodes_write() {
+        assert_eq!(raised_at(Level(3)), [false; 3]);
+    }
+}

@@ -55,7 +55,10 @@ impl MirrorReceiver {
         }
         let (home, accounts) = self.agreement(region).await?;
         let from = HomeRevision { home, revision };
-        if revision != accounts.heard {
+        if revision < accounts.heard {
+            return Err(refused(&Outcome::Refused(Refusal::StaleAccounts)));
+        }
+        if revision > accounts.heard {
             // After this, older revisions are refused.
             self.decide(SystemChange::HearAccounts { from }).await?;
         }
@@ -117,8 +120,17 @@ impl MirrorReceiver {
         if let Err(problem) = check_user(&user) {
             return Ok(Some(problem));
         }
-        let change = SystemChange::MirrorUser(MirrorUser { from, user: self.sealed(user)? });
-        match self.metadata.commit(Change::System(change)).await? {
+        let SentUser { number, digest, .. } = user;
+        let name = user.name.clone();
+        let read = move |view: &dyn MetadataView| lasting_clash(view, from.home, number, &name, digest);
+        let outcome = match self.metadata.read(Route::System, read).await? {
+            Some(outcome) => outcome,
+            None => {
+                let change = SystemChange::MirrorUser(MirrorUser { from, user: self.sealed(user)? });
+                self.metadata.commit(Change::System(change)).await?
+            }
+        };
+        match outcome {
             Outcome::UserMirrored { keys_taken } if keys_taken.is_empty() => Ok(None),
             Outcome::UserMirrored { keys_taken } => {
                 Ok(Some(format!("access keys that belong to another user: {}", keys_taken.join(", "))))
@@ -233,6 +245,30 @@ impl MirrorReceiver {
             outcome => Err(refused(&outcome)),
         }
     }
+}
+
+/// Returns the outcome of sending a user whose name or keys belong to somebody else here, if it would change nothing.
+/// Such users are sent with every comparison, which must not make an idle cluster write to its log.
+fn lasting_clash(
+    view: &dyn MetadataView,
+    home: ClusterId,
+    number: UserId,
+    name: &str,
+    digest: MirrorDigest,
+) -> Result<Option<Outcome>> {
+    let Some((_, known)) = region::query::mirrored_users(view, &home, number.0..=number.0)?.pop() else {
+        let is_taken = account::query::user_by_name(view, name)?.is_some();
+        return Ok(is_taken.then_some(Outcome::Refused(Refusal::UserExists)));
+    };
+    if known.digest != digest || known.keys_taken.is_empty() || account::query::user(view, known.user)?.is_none() {
+        return Ok(None);
+    }
+    for key in &known.keys_taken {
+        if account::query::access_key(view, key)?.is_none_or(|key| key.user == known.user) {
+            return Ok(None);
+        }
+    }
+    Ok(Some(Outcome::UserMirrored { keys_taken: known.keys_taken }))
 }
 
 fn conflict(problem: impl Into<String>) -> Error {

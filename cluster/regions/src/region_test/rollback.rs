@@ -108,6 +108,28 @@ async fn a_version_that_was_deleted_before_the_snapshot_is_not_sent_again() {
     stop(regions).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_is_repaired_while_the_rule_is_disabled() {
+    let (regions, switch) = regions().await;
+    let [here, _, rolled_back] = &regions;
+    here.replicate(there(), switch.clone()).await;
+    until("no mark is left", async || marks(here).await.is_marked()).await;
+    here.put("sent", 100).await;
+    here.wait_until_sent().await;
+    let metadata = here.cluster.metadata();
+    let read = metadata.read(Route::Owner(owner()), |view| replication::query::replication(view, owner(), BUCKET));
+    let mut rules = read.await.expect("reads").expect("has rules").rules;
+    rules[0].enabled = false;
+    here.change(OwnerChange::SetReplication(SetReplication { bucket: BUCKET, role: String::new(), rules })).await;
+    here.put("stays here", 100).await;
+
+    switch.turn_to(rolled_back);
+    until("nothing is sent again", async || !rolled_back.versions(BUCKET).await.is_empty()).await;
+    let keys: Vec<String> = rolled_back.versions(BUCKET).await.into_iter().map(|listed| listed.key).collect();
+    assert_eq!(keys, ["sent"]);
+    stop(regions).await;
+}
+
 /// The first destination keeps a mark that is newer than the version, so it is the state before the resync.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_resync_has_sent_is_repaired_too() {

@@ -184,7 +184,8 @@ impl Marker {
         let _turn = self.queue.turn.acquire().await;
         let rows: Vec<DeliveredRow> = {
             let mut waiting = self.queue.waiting.lock();
-            let count = waiting.len().min(DELIVERED_MAX);
+            // A caller without rows settles none, so it leaves those of others waiting.
+            let count = if has_rows { waiting.len().min(DELIVERED_MAX) } else { 0 };
             waiting.drain(..count).collect()
         };
         if has_rows && rows.is_empty() {

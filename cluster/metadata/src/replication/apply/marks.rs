@@ -12,7 +12,9 @@ use crate::object::{VersionKind, VersionRecord};
 use crate::outcome::Outcome;
 use crate::replication::apply::outbox::Row;
 use crate::replication::marks::{Backfill, ClockRange, Mark, MarkChange, MarksRecord, SentMarks};
-use crate::replication::{Destination, DestinationId, ReplicaTags, ReplicationState, ResyncRecord, query};
+use crate::replication::{
+    Destination, DestinationId, ReplicaTags, ReplicationRecord, ReplicationState, ResyncRecord, query,
+};
 
 /// Destinations, and sources, that a bucket remembers. Forgetting the least recent one only causes a needless repair.
 const ENTRIES_MAX: usize = 4_096;
@@ -163,6 +165,7 @@ fn begin_repair(bucket: &mut BucketDraft<'_, '_>, destination: &Destination, ran
 /// Returns the outbox row that a repair adds for a version which the rules want at the destination.
 pub(super) fn repair_row(
     bucket: &mut BucketDraft<'_, '_>,
+    rules: &ReplicationRecord,
     key: &str,
     record: &VersionRecord,
     range: ClockRange,
@@ -182,7 +185,6 @@ pub(super) fn repair_row(
         return None;
     };
     let clock = record.replication.tags_clock;
-    let rules = bucket.rules.as_ref()?;
     let are_sent = !rules.tags_wanted_at(key, &object.tags, &object.tags, state).is_empty();
     let are_lost = clock >= range.replicas_since || (are_sent && clock >= range.own_since);
     if clock == 0 || !are_lost {

@@ -17,7 +17,7 @@ use crate::replication::apply::marks::repair_row;
 use crate::replication::apply::outbox::Row;
 use crate::replication::{
     Absence, AbsentVersionRecord, DeadLetterRecord, DestinationId, OutboxRecord, RefillOutbox, ReplicaTags,
-    ReplicationState, ResyncRecord, SettleOutbox, Settled, Settlement, query,
+    ReplicationRecord, ReplicationState, ResyncRecord, SettleOutbox, Settled, Settlement, query,
 };
 
 // Absent: what is remembered of versions that are not here, as long as another region may still send something about
@@ -225,16 +225,18 @@ fn step(bucket: &mut BucketDraft<'_, '_>, destination: DestinationId, versions: 
         ..ListVersions::default()
     };
     let page = object::query::list_versions(bucket.draft.view(), bucket.space.owner, bucket.space.bucket, &list)?;
+    // A repair restores what was sent before, even if its rule has been disabled since.
+    let repair = resync.repair.zip(bucket.rules.as_ref().map(ReplicationRecord::with_all_enabled));
     for mut listed in page.versions {
         resync.versions += 1;
-        // A repair also sends tags of replicas that were changed here.
-        let with_replicas = resync.with_replicas || resync.repair.is_some();
-        if !is_wanted(bucket, destination, &listed.key, &listed.record, with_replicas) {
-            continue;
-        }
-        let row = match resync.repair {
-            Some(range) => repair_row(bucket, &listed.key, &listed.record, range),
-            None => Some(Row::of_version(bucket.draft.next_clock())),
+        let row = match &repair {
+            Some((range, rules)) if rules.want_at(destination, &listed.key, &listed.record.kind) => {
+                repair_row(bucket, rules, &listed.key, &listed.record, *range)
+            }
+            None if is_wanted(bucket, destination, &listed.key, &listed.record, resync.with_replicas) => {
+                Some(Row::of_version(bucket.draft.next_clock()))
+            }
+            Some(_) | None => None,
         };
         if let Some(row) = row {
             // The row is added under this number, whichever rule wants the version: once these rows are gone, the

@@ -111,6 +111,16 @@ impl ReplicationRecord {
         self.rules.iter().any(|rule| rule.destination == *destination && fills(rule))
     }
 
+    /// Returns the rules with the disabled ones enabled. Those that are enabled still decide first.
+    pub(super) fn with_all_enabled(&self) -> Self {
+        let mut record = self.clone();
+        for rule in &mut record.rules {
+            rule.priority = if rule.enabled { rule.priority.saturating_add(1) } else { 0 };
+            rule.enabled = true;
+        }
+        record
+    }
+
     /// Whether any rule wants the version at the destination of `id`.
     pub fn want_at(&self, id: DestinationId, key: &str, kind: &VersionKind) -> bool {
         let sought = self.destination(id);
