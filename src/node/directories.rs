@@ -73,7 +73,7 @@ pub fn classify(given: &[PathBuf], replaced: &[PathBuf]) -> Result<Directories> 
     refuse_mixed_clusters(&members)?;
     let vacant = others.iter().map(|(path, _)| path).chain(found.failed.iter().map(|(path, _)| path));
     found.declared_lost = members.iter().flat_map(|(_, member)| &member.declared_lost).copied().map(NodeId).collect();
-    let known = locate(&members, vacant.cloned().collect(), &replaced, &found.declared_lost);
+    let known = locate(&members, vacant.cloned().collect(), &replaced, &found.declared_lost)?;
     let cluster = members.first().map(|(_, member)| member.cluster);
     for path in replaced.iter().filter(|path| !all.contains(path)) {
         match known.get(path) {
@@ -168,7 +168,7 @@ fn locate(
     mut vacant: Vec<PathBuf>,
     replaced: &[PathBuf],
     declared_lost: &BTreeSet<NodeId>,
-) -> BTreeMap<PathBuf, KnownDisk> {
+) -> Result<BTreeMap<PathBuf, KnownDisk>> {
     let listed = members.iter().flat_map(|(_, member)| &member.known);
     let before: BTreeMap<PathBuf, &KnownDisk> = listed.map(|disk| (PathBuf::from(&disk.path), disk)).collect();
     let mut now = BTreeMap::new();
@@ -195,6 +195,16 @@ fn locate(
     vacant.retain(|path| !now.contains_key(path) && (have_moved || is_taken || replaced.contains(path)));
     // Directories that a disk has left come before others, which may be new disks.
     vacant.sort_by_key(|path| (!before.contains_key(path), !replaced.contains(path)));
+    let replaced_count = vacant.iter().filter(|path| replaced.contains(path)).count();
+    if (1..displaced.len()).contains(&replaced_count) {
+        let missing: Vec<String> =
+            displaced.iter().map(|(_, disk)| format!("node {} at {}", disk.node, disk.path)).collect();
+        bail!(
+            "several disks are missing, so it is unclear which one `--replace-drive` means: {}. Mount those that still \
+             work, or name the lost one by its last directory",
+            missing.join(", ")
+        );
+    }
     let mut vacant = vacant.into_iter();
     for (last, disk) in displaced {
         let unused = || [last].into_iter().chain(before.keys()).find(|path| !now.contains_key(*path)).cloned();
@@ -202,7 +212,7 @@ fn locate(
             now.insert(path.clone(), KnownDisk { path: path.display().to_string(), ..disk.clone() });
         }
     }
-    now
+    Ok(now)
 }
 
 pub fn absolute(paths: &[PathBuf]) -> Result<Vec<PathBuf>> {

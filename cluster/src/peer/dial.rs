@@ -117,7 +117,7 @@ impl Dial<'_> {
                 return Err(DialError { fault: DialFault::Removed, why: text });
             }
             Some(Frame::Failure { kind, text, .. }) => {
-                let fault = if kind == ALREADY_RUNNING { DialFault::AlreadyRunning } else { DialFault::Other };
+                let fault = if is_already_running(kind, &text) { DialFault::AlreadyRunning } else { DialFault::Other };
                 return Err(DialError { fault, why: format!("the node refuses the connection: {text}") });
             }
             Some(_) => return Err("the node does not identify itself".to_owned().into()),
@@ -142,9 +142,14 @@ const PROTOCOL_MAX: u16 = 1;
 /// The kind of a permanent refusal: the node was removed. All other refusals may be temporary.
 pub const REMOVED: ErrorKind = ErrorKind::NotFound;
 
-/// The kind of the refusal of a node that has a connection from another start. Earlier releases send `Conflict`, and take
-/// this one for any temporary refusal.
+/// The kind of the refusal of a node that has a connection from another start. Earlier releases take it for any temporary
+/// refusal.
 pub const ALREADY_RUNNING: ErrorKind = ErrorKind::Overloaded;
+
+/// Releases up to format level 3 send every temporary refusal as `Conflict`, so only their text tells this one apart.
+fn is_already_running(kind: ErrorKind, text: &str) -> bool {
+    kind == ALREADY_RUNNING || (kind == ErrorKind::Conflict && text.contains("is already running"))
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
@@ -278,9 +283,10 @@ mod tests {
 
     use onggi_storage_engine::format::Record;
 
+    use crate::error::ErrorKind;
     use crate::id::NodeId;
     use crate::peer::Class;
-    use crate::peer::dial::Hello;
+    use crate::peer::dial::{Hello, is_already_running};
 
     #[test]
     fn bytes_stay_as_they_are() {
@@ -289,6 +295,13 @@ mod tests {
         let expected = [&[2, 0, 1, 0, 1][..], &[0xAA; 16], &[7], &[0xBB; 16], &[1, 3], b"0.1", &start].concat();
         assert_eq!(hello.to_bytes(), expected);
         assert_eq!(Hello::from_bytes(&expected).expect("decodes"), hello);
+    }
+
+    #[test]
+    fn a_copy_understands_the_refusal_of_an_earlier_release() {
+        let released = "node 2 is already running: is this a copy of its data directory?";
+        assert!(is_already_running(ErrorKind::Conflict, released));
+        assert!(!is_already_running(ErrorKind::Conflict, "node 2 is not a member, as far as this node knows"));
     }
 
     #[test]

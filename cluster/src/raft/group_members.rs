@@ -174,12 +174,16 @@ impl Group {
         voter_sets(metrics.membership_config.membership()).have_majority(|node| !self.network.is_full(node))
     }
 
-    /// Whether every majority has a disk that is known to have used up its reserve. The leader then takes only changes
-    /// that work on a full disk.
+    /// Whether a voter has used up its reserve, and no majority without it is known to work. That voter then takes all
+    /// entries (`admit_replication`), so the leader takes only changes that work on a full disk.
     pub fn majority_lacks_reserve(&self) -> bool {
         let metrics = self.metrics.borrow_watched();
-        let may_have_reserve = |node: NodeId| self.network.reserves.lock().get(&node) != Some(&false);
-        !voter_sets(metrics.membership_config.membership()).have_majority(may_have_reserve)
+        let membership = metrics.membership_config.membership();
+        let reserves = self.network.reserves.lock();
+        if membership.get_joint_config().iter().flatten().all(|node| reserves.get(&NodeId(*node)) != Some(&false)) {
+            return false;
+        }
+        !voter_sets(membership).have_majority(|node| node == self.node || reserves.get(&node) == Some(&true))
     }
 
     /// Checks that the disk takes entries from the leader. A disk that has used up its reserve leaves them to the other

@@ -191,6 +191,17 @@ fn after_a_move_to_other_directories_the_lost_disk_can_be_declared_lost() {
 }
 
 #[test]
+fn after_a_move_nobody_guesses_which_of_two_missing_disks_is_lost() {
+    let fixture = Fixture::new();
+    fixture.member("x", 3, 1, Some((1, &[(1, "a"), (2, "b"), (3, "c")])));
+    let replace = |replaced: &[&str]| classify(&fixture.paths(&["x", "y", "z"]), &fixture.paths(replaced));
+    let refusal = replace(&["z"]).unwrap_err().to_string();
+    assert!(refusal.contains("unclear which one"), "{refusal}");
+    assert_eq!(replace(&["b"]).unwrap().declared_lost, [NodeId(2)].into());
+    assert_eq!(replace(&["y", "z"]).unwrap().declared_lost, [NodeId(1), NodeId(2)].into());
+}
+
+#[test]
 fn a_new_directory_takes_the_place_of_a_missing_disk_only_on_request() {
     let fixture = Fixture::new();
     fixture.member("a", 1, 1, Some((1, &[(1, "a"), (2, "b")])));
