@@ -3,7 +3,7 @@
 //! or the sender only in their answer to the recipient or to the content, and each in words of its own.
 
 /// What servers say about this client or its sender, whatever status code they choose.
-const ABOUT_US: [&str; 23] = [
+const ABOUT_US: [&str; 25] = [
     "relaying",
     "relay not permitted",
     "relay access",
@@ -27,6 +27,9 @@ const ABOUT_US: [&str; 23] = [
     "spf",
     "dkim",
     "dmarc",
+    // Microsoft 365, about the quota and the reputation of the sending account.
+    "submission",
+    "outbound",
 ];
 
 const ABOUT_RECIPIENT: [&str; 10] = [
@@ -44,6 +47,8 @@ const ABOUT_RECIPIENT: [&str; 10] = [
 
 const ABOUT_CONTENT: [&str; 7] = ["spam", "virus", "content", "too large", "too big", "size", "malware"];
 
+/// Enhanced status codes (RFC 3463) for a bad address of the sender.
+const OF_SENDER: [&str; 2] = ["5.1.7", "5.1.8"];
 /// Enhanced status codes (RFC 3463, RFC 7505) for a bad address or mailbox of the recipient.
 const OF_RECIPIENT: [&str; 8] = ["5.1.1", "5.1.2", "5.1.3", "5.1.4", "5.1.6", "5.1.10", "5.2.1", "5.2.2"];
 /// Those for a message that is too large. All of 5.6 are about the content, too.
@@ -70,11 +75,11 @@ impl Refusal<'_> {
         // An address may contain any word.
         let text = self.text.to_lowercase().replace(&recipient.to_lowercase(), "");
         let says = |phrases: &[&str]| phrases.iter().any(|phrase| text.contains(phrase));
+        let status = text.split(|c: char| !c.is_ascii_digit() && c != '.').find(|word| is_status(word)).unwrap_or("");
         let is_about_us = self.code == 530 || says(&ABOUT_US) || text.contains(&sender.to_lowercase());
-        if self.code < 500 || is_about_us {
+        if self.code < 500 || is_about_us || OF_SENDER.contains(&status) {
             return false;
         }
-        let status = text.split(|c: char| !c.is_ascii_digit() && c != '.').find(|word| is_status(word)).unwrap_or("");
         let blames_recipient =
             OF_RECIPIENT.contains(&status) || (!status.starts_with("5.7.") && says(&ABOUT_RECIPIENT));
         let blames_content = OF_SIZE.contains(&status) || status.starts_with("5.6.") || says(&ABOUT_CONTENT);
@@ -109,6 +114,10 @@ mod tests {
             (Recipient, 550, "SMTP authentication is required"),
             (Recipient, 550, "5.1.0 <onggi@example.com>: Sender address rejected: User unknown"),
             (Recipient, 553, "5.1.8 domain does not exist for Onggi@example.com"),
+            (Recipient, 553, "5.1.8 Domain not found"),
+            (Recipient, 501, "5.1.7 Invalid address"),
+            (Content, 554, "5.2.0 STOREDRV.Submission.Exception:OutboundSpamException"),
+            (Content, 554, "5.2.2 mailbox full; STOREDRV.Submission.Exception:QuotaExceededException"),
             (Recipient, 550, "Administrative prohibition"),
             (Recipient, 452, "4.2.2 the mailbox is full"),
             (Data, 554, "5.5.1 no valid recipients"),
