@@ -334,7 +334,6 @@ pub const ACCEPTED_IF_OFF: &[(&str, &str, Off)] = &[
     ("VersioningConfiguration", "ExcludeFolders", Off::Text("false")),
     ("LoggingEnabled", "TargetGrants", Off::Text("")),
     ("Retention", "EventHold", Off::Text("OFF")),
-    ("SourceSelectionCriteria", "SseKmsEncryptedObjects", Off::Disabled),
     ("Destination", "ReplicationTime", Off::Disabled),
     ("Destination", "Metrics", Off::Disabled),
     ("Rule", "DeleteReplication", Off::Disabled),
