@@ -80,6 +80,24 @@ def test_links_and_tokens_expire_while_the_machine_is_off(tmp_path, stack, monke
     assert sorted(one["state"] for one in machine.admin("token", "list")["tokens"]) == ["expired", "unused"]
 
 
+def test_an_offered_folder_expires_while_the_machine_is_off(tmp_path, stack, monkeypatch):
+    machine = Machine(tmp_path, stack, monkeypatch, hours=-15 * 24)
+
+    def post(user, route: str, **asked) -> requests.Response:
+        return requests.post(machine.server.web + route, json=asked, headers=user.headers, verify=machine.ca, timeout=60)
+
+    def offer(user, path: str) -> str:
+        post(user, "/files/create_folder", path=path).raise_for_status()
+        return post(user, "/transfers/create", path=path, user="ben").json()["id"]
+
+    ana, _ = (machine.with_its_clock(lambda name=name: sign_up(BINARY, machine.server, name)) for name in ("ana", "ben"))
+    old = offer(ana, "/old")
+    machine.comes_back_at(0)
+    ana, ben = (sign_in(machine.server, name) for name in ("ana", "ben"))
+    new = offer(ana, "/new")
+    assert [post(ben, "/transfers/accept", transfer=transfer).status_code for transfer in (old, new)] == [409, 200]
+
+
 def test_a_clock_that_is_set_back_revives_nothing(tmp_path, stack, monkeypatch):
     machine = Machine(tmp_path, stack, monkeypatch, hours=0)
     server, s3 = machine.server, machine.server.endpoint.boto3(signature_version="s3v4")

@@ -31,6 +31,8 @@ const DEVICE: &str = "transfer";
 const GROWTH_BYTES: u64 = 100 << 20;
 /// How often a cancel is repeated if the job changes the record at the same moment.
 const CANCELS_MAX: u32 = 5;
+/// How long an offer stays open, and how long a transfer that has ended is listed.
+const KEPT_MS: u64 = 14 * 24 * 60 * 60 * 1000;
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -105,7 +107,7 @@ impl TransferService {
         if !is_offer {
             self.drive.check_space(&actor_of(to.clone()), Some(bytes)).await?;
         }
-        let now_ms = self.drive.metadata.earliest_ms();
+        let now_ms = self.drive.metadata.latest_time().unix_ms;
         let drive = self.drive.read_existing(source, |view, tree| tree::query::tree(view, tree.0.owner, tree.0.bucket));
         let drive = drive.await?.flatten().ok_or(Error::Refused(Refusal::NoSuchEntry))?;
         let job = TransferRecord {
@@ -144,6 +146,10 @@ impl TransferService {
     /// An offer that does not fit into the quota stays open.
     pub async fn accept(&self, who: &Actor, id: u64) -> Result<Transfer> {
         let offer = self.offer_to(&who.principal, id).await?;
+        // The job deletes an offer only when it has expired for certain.
+        if self.drive.metadata.latest_time().has_reached(offer.created_ms.saturating_add(KEPT_MS)) {
+            return Err(Error::Refused(Refusal::StaleTransfer));
+        }
         self.check_giver(&offer).await?;
         self.drive.check_space(who, Some(bytes_with_history(offer.totals))).await?;
         self.answer(&who.principal, "accept a folder", offer, TransferState::Copying).await
@@ -256,9 +262,12 @@ impl TransferService {
         owners.await
     }
 
-    async fn shown(&self, job: TransferRecord) -> Result<Transfer> {
+    async fn shown(&self, mut job: TransferRecord) -> Result<Transfer> {
         let mut owners = self.owners(&job).await?;
         let (from, to) = (owners.remove(&job.from), owners.remove(&job.to));
+        if job.state == TransferState::Offered && (from.is_none() || to.is_none()) {
+            job.state = TransferState::Ended(TransferEnd::Gone);
+        }
         let copied = match (job.state, job.copy, &to) {
             (TransferState::Switching | TransferState::Ended(TransferEnd::Done), _, _) => job.totals,
             (TransferState::Copying, Some(copy), Some(to)) => self.copied(to.clone(), copy).await.unwrap_or_default(),

@@ -17,7 +17,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::drive::actor::Renaming;
 use crate::drive::transfer::mirror::Mirror;
 use crate::drive::transfer::side::Side;
-use crate::drive::transfer::{TransferService, bytes_with_history};
+use crate::drive::transfer::{KEPT_MS, TransferService, bytes_with_history};
 use crate::error::{Error, ErrorKind, Result};
 
 /// Time between two looks for new transfers, and for changes of a running one.
@@ -34,8 +34,6 @@ const QUICK_PASS: Duration = Duration::from_secs(1);
 const PASSES_MAX: u32 = 10;
 /// How long errors are retried under the seal, which also keeps links and members from being revoked.
 const SEALED_RETRY_TIME: Duration = Duration::from_secs(15);
-/// How long an offer stays open, and how long a transfer that has ended is listed.
-const KEPT_MS: u64 = 14 * 24 * 60 * 60 * 1000;
 
 /// The task of each running transfer, with the owner of its source.
 type Tasks = HashMap<u64, (UserId, AbortOnDropHandle<()>)>;
