@@ -103,7 +103,8 @@ def test_what_was_stored_stays_and_what_was_signed_ends(tmp_path):
         assert "another master key" in refusal(start(stack, tmp_path / "stale", master_key=old_key), "restore", place)
         restored = start(stack, tmp_path / "new", master_key="5e" * 32)
         backup(restored, "restore", place)
-        wait_until("the earlier keys are known", lambda: (restored.data_dir / "earlier-keys").exists())
+        moved(of_ann, restored).list_buckets()
+        wait_until("the earlier keys are on the disk", lambda: (restored.data_dir / "earlier-keys").exists())
         for _ in range(2):
             moved(of_ann, restored).list_buckets()
             check(restored.endpoint.boto3(), "before", "after")

@@ -166,6 +166,8 @@ pub async fn name_buckets(
 }
 
 pub async fn finish(State(api): State<AdminApi>, Path(backup_ms): Path<u64>) -> Result<StatusCode> {
+    // Reading the state makes this machine learn the earlier master keys, which open the restored secrets.
+    api.services.cluster.master_key_state().await?;
     api.services.backups.finish(backup_ms).await?;
     Ok(StatusCode::NO_CONTENT)
 }
