@@ -204,6 +204,7 @@ fn operation_name(path: &str) -> OperationName {
         _ if path.starts_with("/account") || path == "/console/session" => "account",
         _ if path.starts_with("/files/") => "files",
         _ if path.starts_with("/links/") => "links",
+        _ if path.starts_with("/transfers/") => "transfers",
         _ if path.starts_with("/members/") || path.starts_with("/shared/") => "members",
         _ if path.starts_with("/s/") || path.starts_with("/t/") => "share",
         _ if path == "/docs" || path.starts_with("/docs/") => "docs",

@@ -65,7 +65,9 @@ pub async fn update_bucket(State(api): State<AdminApi>, Path(name): Path<String>
     let (name, buckets) = (BucketName::parse(&name)?, &api.services.buckets);
     let owner = api.principal(buckets.owner(&name).await?).await?;
     if name.is_of_drive() {
-        return Err(AdminError::conflict("the bucket is the drive of a user: set the quota of the user"));
+        return Err(AdminError::conflict(
+            "the bucket is the drive of a user: set the quota of the user, or of the space",
+        ));
     }
     buckets.set_quota(&name, quota_bytes).await?;
     let record = buckets.get(&owner, &name).await?;

@@ -22,6 +22,7 @@ pub async fn create(State(api): State<AdminApi>, body: Bytes) -> Result<Json<Enc
         None => None,
     };
     api.services.encryption.create_key(&name, user, vault_key).await?;
+    tracing::info!(target: "onggi::audit", name, "an encryption key was created");
     show(&api, &name).await
 }
 

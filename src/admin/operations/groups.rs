@@ -68,7 +68,11 @@ pub async fn split_group(State(api): State<AdminApi>, Path(id): Path<String>, bo
             return Err(AdminError::invalid("`at_bucket` excludes `at` and `by`: send one".into()));
         }
         SplitGroup { at: Some(name), by: None, .. } => {
-            SplitPoint::Owner(api.services.identity.user_by_name(&name).await?.id.owner_key())
+            let owner = match api.services.shares.space_by_name(&name).await? {
+                Some(space) => space,
+                None => api.services.identity.user_by_name(&name).await?,
+            };
+            SplitPoint::Owner(owner.id.owner_key())
         }
         SplitGroup { at: Some(_), by: Some(_), .. } => {
             return Err(AdminError::invalid("`at` and `by` exclude each other: send one".into()));

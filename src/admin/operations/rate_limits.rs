@@ -33,13 +33,16 @@ pub async fn set(State(api): State<AdminApi>, body: Bytes) -> Result<Json<RateLi
         RateLimitKind::Key => RateSubject::AccessKey(name.clone()),
         RateLimitKind::Bucket => {
             if BucketName::parse(&name)?.is_of_drive() {
-                return Err(AdminError::conflict("the bucket is the drive of a user: set the limit of the user"));
+                return Err(AdminError::conflict(
+                    "the bucket is the drive of a user: set the limit of the user, or of each member of the space",
+                ));
             }
             RateSubject::Bucket(name.clone())
         }
     };
     let limit = RateLimitRecord { subject, requests_per_second, bytes_per_second };
     api.services.rate_limits.set(limit.clone()).await?;
+    tracing::info!(target: "onggi::audit", ?kind, name, requests_per_second, bytes_per_second, "a rate limit was set");
     Ok(Json(shown(name, &limit)))
 }
 

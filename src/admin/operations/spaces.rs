@@ -1,8 +1,8 @@
 //! Team spaces: `GET` and `POST /spaces`, `PATCH` and `DELETE /spaces/{name}`, `GET` and `POST /spaces/{name}/members`,
 //! `DELETE /spaces/{name}/members/{user}`, `DELETE /spaces/{name}/teams/{team}`
 
-use axum::Json;
 use axum::extract::{Path, Query, State};
+use axum::{Extension, Json};
 use bytes::Bytes;
 use http::StatusCode;
 use onggi_cluster::id::EntryId;
@@ -48,6 +48,7 @@ pub async fn update(State(api): State<AdminApi>, Path(name): Path<String>, body:
     let UpdateSpace { quota_bytes } = wire::parse(&body)?;
     let space = find(&api, &name).await?;
     api.services.identity.set_quota(space.id, quota_bytes).await?;
+    tracing::info!(target: "onggi::audit", space = space.name, quota_bytes, "the quota of a space was set");
     Ok(Json(shown(&api, UserRecord { quota_bytes, ..space }).await?))
 }
 
@@ -80,7 +81,12 @@ pub async fn members(State(api): State<AdminApi>, Path(name): Path<String>) -> R
 }
 
 /// Adds a member, or changes the role of one.
-pub async fn add(State(api): State<AdminApi>, Path(name): Path<String>, body: Bytes) -> Result<Json<SpaceMember>> {
+pub async fn add(
+    State(api): State<AdminApi>,
+    Extension(admin): Extension<Principal>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Result<Json<SpaceMember>> {
     let asked: SpaceMember = wire::parse(&body)?;
     let owner = owner(&api, &name).await?;
     let role = match asked.role {
@@ -92,7 +98,10 @@ pub async fn add(State(api): State<AdminApi>, Path(name): Path<String>, body: By
         true => api.services.shares.set_team(&owner, WHOLE, &asked.name, role).await,
         false => api.services.shares.set_member(&owner, WHOLE, &asked.name, role).await,
     };
-    Ok(Json(shown_member(added.map_err(of_share)?)))
+    let member = shown_member(added.map_err(of_share)?);
+    let space = owner.principal.name;
+    tracing::info!(target: "onggi::audit", user = admin.name, space, other = member.name, ?role, "an admin has set a member");
+    Ok(Json(member))
 }
 
 pub async fn remove(State(api): State<AdminApi>, Path((name, user)): Path<(String, String)>) -> Result<StatusCode> {

@@ -71,7 +71,7 @@ impl ShareService {
         self.check_shareable(actor, folder, role).await?;
         self.metadata.commit(member.id.owner_key(), OwnerChange::NoteShared { by: owner, folder }).await?;
         self.set_and_tell(actor, folder, member.id, role).await?;
-        audit(actor, "add a member", &member.name, folder);
+        audit(actor, "add a member", &member.name, folder, Some(role));
         let members = self.drive.members(actor, folder).await?;
         let stored = members.into_iter().find(|(user, _)| *user == member.id);
         let (_, record) = stored.ok_or(Error::Refused(Refusal::NotAMember))?;
@@ -112,7 +112,7 @@ impl ShareService {
             Box::pin(self.remove_inside(actor, member.id)).await?;
         }
         self.drive.remove_member(actor, folder, member.id).await?;
-        audit(actor, "remove a member", &member.name, folder);
+        audit(actor, "remove a member", &member.name, folder, None);
         Ok(())
     }
 
@@ -159,7 +159,7 @@ impl ShareService {
             }
             left => left?,
         }
-        audit(who, "leave a shared folder", &actor.principal.name, root.folder);
+        audit(who, "leave a shared folder", &actor.principal.name, root.folder, None);
         Ok(())
     }
 
@@ -262,7 +262,8 @@ fn through(actor: Actor, team: Option<UserId>, role: MemberRole) -> Actor {
     Actor { member: actor.member.map(|member| Member { team, is_manager, ..member }), ..actor }
 }
 
-pub(super) fn audit(actor: &Actor, action: &'static str, other: &str, folder: EntryId) {
+pub(super) fn audit(actor: &Actor, action: &'static str, other: &str, folder: EntryId, role: Option<MemberRole>) {
     let (user, space) = (actor.user_name(), actor.deputy.as_ref().map(|_| actor.principal.name.as_str()));
-    tracing::info!(target: "onggi::audit", %user, space, action, other, folder = folder.0, "shared folder");
+    let role = role.map(tracing::field::debug);
+    tracing::info!(target: "onggi::audit", %user, space, action, other, folder = folder.0, role, "shared folder");
 }

@@ -43,7 +43,7 @@ impl ShareService {
         let is_news = self.mail.has_server()
             && self.drive.members(actor, folder).await?.iter().all(|(holder, _)| *holder != team.id);
         self.drive.set_member(actor, folder, team.id, role).await?;
-        audit(actor, "add a team", &team.name, folder);
+        audit(actor, "add a team", &team.name, folder, Some(role));
         if is_news {
             self.tell_team(actor, folder, team.id).await;
         }
@@ -64,7 +64,7 @@ impl ShareService {
         } else {
             removal.await?;
         }
-        audit(actor, "remove a team", &team.name, folder);
+        audit(actor, "remove a team", &team.name, folder, None);
         Ok(())
     }
 
