@@ -6,12 +6,14 @@ import re
 import ssl
 import urllib.error
 import urllib.request
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
 from drive_user import sign_up
 from endpoint import Endpoint
+from ldap_servers import Slapd
 from minio_hosts import Hosts
 from payload import build_tree
 from server import Server
@@ -138,3 +140,17 @@ def hosts(tmp_path):
     yield hosts
     for host in list(hosts.processes):
         hosts.kill(host)
+
+
+@pytest.fixture
+def stack():
+    with ExitStack() as stack:
+        yield stack
+
+
+@pytest.fixture
+def slapd(tmp_path, stack):
+    slapd = Slapd(tmp_path)
+    stack.callback(slapd.stop)
+    slapd.found()
+    return slapd

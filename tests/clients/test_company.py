@@ -2,10 +2,8 @@
 
 import json
 import subprocess
-from contextlib import ExitStack
 from dataclasses import replace
 
-import pytest
 import requests
 
 from cluster import Cluster, Member
@@ -49,12 +47,6 @@ class Employee:
             "webdav": self.dav("GET", "/Shared with me/works/plans/a.txt").status_code,
             "bucket": self.doors.ask("get", "/account/buckets/works--drive/object?key=plans/a.txt", **self.session).status_code,
         }
-
-
-@pytest.fixture
-def stack():
-    with ExitStack() as stack:
-        yield stack
 
 
 def test_the_team_keeps_every_file(tmp_path, stack):

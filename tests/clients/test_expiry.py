@@ -4,7 +4,7 @@ import json
 import os
 import time
 from contextlib import ExitStack
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import boto3
@@ -58,12 +58,6 @@ class Machine:
         return requests.request(method, url, verify=self.ca, timeout=60, **more).status_code
 
 
-@pytest.fixture
-def stack():
-    with ExitStack() as stack:
-        yield stack
-
-
 def test_links_and_tokens_expire_while_the_machine_is_off(tmp_path, stack, monkeypatch):
     machine = Machine(tmp_path, stack, monkeypatch, hours=-8 * 24)
 
@@ -113,7 +107,7 @@ def test_a_clock_that_is_set_back_revives_nothing(tmp_path, stack, monkeypatch):
         return requests.post(server.web + route, json=asked, headers=ana.headers, verify=machine.ca, timeout=60).json()
 
     assert machine.status("POST", f"{server.web}/files/upload?path=/a.txt", headers=ana.headers, data=b"a") < 300
-    link = post("/links/create", path="/a.txt", expires=(datetime.now(timezone.utc) + timedelta(hours=1)).strftime("%Y-%m-%dT%H:%M:%SZ"))["url"]
+    link = post("/links/create", path="/a.txt", expires=(datetime.now(UTC) + timedelta(hours=1)).strftime("%Y-%m-%dT%H:%M:%SZ"))["url"]
 
     def works(call) -> bool:
         try:

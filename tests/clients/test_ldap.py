@@ -85,20 +85,6 @@ class Company:
         return Minio(endpoint=self.server.endpoint.host, credentials=credentials, http_client=pool, region="us-east-1")
 
 
-@pytest.fixture
-def stack():
-    with ExitStack() as stack:
-        yield stack
-
-
-@pytest.fixture
-def slapd(tmp_path, stack):
-    slapd = Slapd(tmp_path)
-    stack.callback(slapd.stop)
-    slapd.found()
-    return slapd
-
-
 def test_the_directory_decides_who_gets_in(tmp_path, stack, slapd):
     ana, ben, _, dan, root = (slapd.hire(name) for name in ["ana", "ben", "cho", "dan", "root"])
     potters = slapd.group("potters", ana)

@@ -9,7 +9,7 @@ from contextlib import suppress
 import drive_user
 from ldap_servers import BASE, PASSWORD
 from test_iam_limits import policy
-from test_ldap import BINARY, Company, fails, slapd, stack  # noqa: F401
+from test_ldap import BINARY, Company, fails
 from test_replication import wait_until
 
 PEOPLE, GROUPS = f"ou=people,{BASE}", f"ou=groups,{BASE}"

@@ -25,8 +25,8 @@ use crate::short_cache::ShortCache;
 mod limited;
 mod sessions;
 
-pub use limited::{ALL_RIGHTS, KeyEntry, KeyTerms, NewIamUser};
 use limited::FoundKey;
+pub use limited::{ALL_RIGHTS, KeyEntry, KeyTerms, NewIamUser};
 pub use sessions::{
     FederatedUser, SESSION_KEY_PREFIX, SessionClaims, SessionParent, SessionRole, SessionTerms, TemporaryCredentials,
 };
