@@ -74,8 +74,9 @@ pub enum OwnerChange {
     #[tag(93)]
     #[effects(regions = Sent, quota = Free)]
     ImportMarker { bucket: BucketId, key: String, origin: Origin },
+    /// With versioning, the source stays as an older version. It counts against the quota, but no byte is stored again.
     #[tag(8)]
-    #[effects(regions = Sent, quota = Free)]
+    #[effects(regions = Sent, quota = Exempt)]
     RenameObject {
         bucket: BucketId,
         source: String,
@@ -87,7 +88,7 @@ pub enum OwnerChange {
     /// Like `RenameObject`, but once for each token: a repeated request gets the first answer, and is refused if its
     /// parameters differ.
     #[tag(80)]
-    #[effects(regions = Sent, quota = Free)]
+    #[effects(regions = Sent, quota = Exempt)]
     RenameObjectOnce {
         token: String,
         bucket: BucketId,
