@@ -168,7 +168,7 @@ export const manage = {
   replace: 'How to replace this disk',
   replace_restart: 'If it works again, restart Onggi on this machine: the disk fetches what it missed.',
   replace_spare: 'If not, drain and remove it here. Then mount a new, empty disk at the same path, and restart. It gets a new number.',
-  replace_needed: 'If not, mount a new, empty disk at the same path, and run these commands one by one. End the second one with Ctrl-C when this page lists the new disk. The old one then leaves by itself.',
+  replace_needed: 'If not, mount a new, empty disk at the same path, and run these commands one by one. End the second one with Ctrl-C when this page lists the new disk. The old one then leaves by itself. Any write that only the old disk has is lost.',
   scrub_start: 'Start a scrub',
   scrub_text: 'A scrub reads all data on this machine, and repairs damage from other copies.',
   scrub_elsewhere: 'Start a scrub on the page of that machine',
