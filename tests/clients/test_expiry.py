@@ -77,8 +77,8 @@ def test_links_and_tokens_expire_while_the_machine_is_off(tmp_path, stack, monke
 def test_an_offered_folder_expires_while_the_machine_is_off(tmp_path, stack, monkeypatch):
     machine = Machine(tmp_path, stack, monkeypatch, hours=-15 * 24)
 
-    def post(user, route: str, **asked) -> requests.Response:
-        return requests.post(machine.server.web + route, json=asked, headers=user.headers, verify=machine.ca, timeout=60)
+    def post(sender, route: str, **asked) -> requests.Response:
+        return requests.post(machine.server.web + route, json=asked, headers=sender.headers, verify=machine.ca, timeout=60)
 
     def offer(user, path: str) -> str:
         post(user, "/files/create_folder", path=path).raise_for_status()
