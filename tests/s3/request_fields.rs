@@ -1,5 +1,5 @@
 //! Headers, parameters and elements that Onggi does not support are refused in every operation and at every depth of a
-//! document, and the request changes nothing.
+//! document, and the request changes nothing. A header that asks for no effect is passed over.
 
 use std::collections::HashSet;
 
@@ -14,17 +14,21 @@ use crate::signatures::World;
 use crate::signatures::signer::Proof;
 use crate::signatures::wire::{Answer, Connection, Wire};
 
-/// Headers that the table refuses, and future ones that it does not know. The first row of a header counts.
-fn refused_headers(operation: Operation) -> Vec<String> {
+/// Headers of the table that have a wanted treatment in this operation. The first row of a header counts.
+fn headers_with(operation: Operation, is_wanted: fn(&Treatment) -> bool) -> Vec<String> {
     let mut seen = HashSet::new();
     let of_operation =
         HEADERS.iter().filter(|(operations, ..)| operations.is_empty() || operations.contains(&operation));
     let rows = of_operation.flat_map(|(_, names, treatment)| names.split(' ').map(move |name| (name, treatment)));
-    let refused = rows.filter(|(name, treatment)| {
-        seen.insert(name.to_ascii_lowercase()) && matches!(treatment, Treatment::Refused | Treatment::Only(_))
-    });
-    let names = refused.map(|(name, _)| name).chain(["x-amz-object-new", "x-minio-new"]);
-    names.map(str::to_ascii_lowercase).collect()
+    let wanted = rows.filter(|(name, treatment)| seen.insert(name.to_ascii_lowercase()) && is_wanted(treatment));
+    wanted.map(|(name, _)| name.to_ascii_lowercase()).collect()
+}
+
+/// Headers that the table refuses, and future ones that it does not know.
+fn refused_headers(operation: Operation) -> Vec<String> {
+    let mut names = headers_with(operation, |treatment| matches!(treatment, Treatment::Refused | Treatment::Only(_)));
+    names.extend(["x-amz-object-new", "x-minio-new"].map(String::from));
+    names
 }
 
 /// Wraps `inner` in this element and in all its parents.
@@ -100,4 +104,30 @@ async fn what_is_not_done_is_refused() {
     }
     assert!(taken.is_empty(), "{}", taken.join("\n"));
     assert_eq!(world.state(), before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_header_without_effect_changes_the_status_of_no_read() {
+    let world = World::new().await;
+    let mut connection = Connection::new(world.server.address);
+    let mut sent = 0;
+    let mut changed = Vec::new();
+    for row in Operation::TABLE.iter().filter(|row| row.support == Support::Enforced) {
+        let Some(request) = world.fixture.request(row, &world.host) else { continue };
+        if request.method != "GET" && request.method != "HEAD" {
+            continue;
+        }
+        let plain = connection.send(&world.signer.sign(&request, Proof::Header).0).await;
+        for name in headers_with(row.operation, |treatment| matches!(treatment, Treatment::Harmless(_))) {
+            let mut request = request.clone();
+            request.set_header(&name, "other");
+            let answer = connection.send(&world.signer.sign(&request, Proof::Header).0).await;
+            sent += 1;
+            if (answer.status, &answer.code) != (plain.status, &plain.code) {
+                changed.push(format!("{}: {name}: {answer:?}", row.operation.name()));
+            }
+        }
+    }
+    assert!(changed.is_empty(), "{}", changed.join("\n"));
+    assert!(sent > 600, "{sent}");
 }
