@@ -109,7 +109,9 @@ pub fn open(
     }
     jobs.spawn("address book", changes, move |changes, stop| keep_addresses(files.clone(), changes, stop));
     jobs.spawn("peer connections", mesh.clone(), Mesh::run);
-    let (answers, here, stop) = (mesh.clone(), nodes.clone(), jobs.stop_token().clone());
+    let answers = mesh.clone();
+    let here = nodes.clone();
+    let stop = jobs.stop_token().clone();
     let serve = Box::new(move |handlers: Handlers| {
         here.open(&answers, handlers.with(Method::HOST_REPORT, reports), stop);
         Ok(())

@@ -85,11 +85,13 @@ impl Service {
         let last_here = group.metrics.borrow_watched().last_log_index;
         let mut new = request.entries.iter().filter(|entry| Some(entry.log_id.index) > last_here);
         // If the disk is full, the leader continues with the other members, and sends this again.
-        match new.all(|entry| matches!(entry.payload, EntryPayload::Blank)) {
+        if new.any(|entry| !matches!(entry.payload, EntryPayload::Blank)) {
+            group.admit_replication()?;
+        } else if request.entries.is_empty() && group.has_vote(&request.vote) {
             // Reads need this answer, and it stores no vote.
-            true if request.entries.is_empty() && group.has_vote(&request.vote) => group.disk.poison().check()?,
-            true => group.disk.admit(WriteFor::Voting)?,
-            false => group.admit_replication()?,
+            group.disk.poison().check()?;
+        } else {
+            group.disk.admit(WriteFor::Voting)?;
         }
         group.check_history(
             &request.vote,

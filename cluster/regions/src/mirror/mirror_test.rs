@@ -196,7 +196,8 @@ impl RegionLink for Wire {
 /// sent.
 #[tokio::test(flavor = "multi_thread")]
 async fn users_arrive_once_and_then_it_is_quiet() {
-    let (here, there) = (Region::new(1).await, Region::new(2).await);
+    let here = Region::new(1).await;
+    let there = Region::new(2).await;
     let create = async |number| _ = here.create_user(&format!("user-{number}")).await;
     stream::iter(0..1_100).for_each_concurrent(64, create).await;
     let ann = here.create_user("ann").await;
@@ -236,7 +237,8 @@ async fn users_arrive_once_and_then_it_is_quiet() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_in_the_way_is_reported_and_tried_again() {
-    let (here, there) = (Region::new(1).await, Region::new(2).await);
+    let here = Region::new(1).await;
+    let there = Region::new(2).await;
     here.know("there", &there, true, false).await;
     there.know("here", &here, false, false).await;
     here.create_user("ann").await;
@@ -268,7 +270,8 @@ async fn what_is_in_the_way_is_reported_and_tried_again() {
 /// The region is made to forget a change, as a rollback does, and the home changes nothing afterwards.
 #[tokio::test(flavor = "multi_thread")]
 async fn users_are_compared_again_without_a_change() {
-    let (here, there) = (Region::new(1).await, Region::new(2).await);
+    let here = Region::new(1).await;
+    let there = Region::new(2).await;
     here.know("there", &there, true, false).await;
     there.know("here", &here, false, true).await;
     let number = here.create_user("ann").await;
@@ -287,7 +290,8 @@ async fn users_are_compared_again_without_a_change() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_home_that_was_rolled_back_waits_for_an_operator_even_when_its_revision_catches_up() {
-    let (here, there) = (Region::new(1).await, Region::new(2).await);
+    let here = Region::new(1).await;
+    let there = Region::new(2).await;
     here.know("there", &there, true, false).await;
     there.know("here", &here, false, true).await;
     let from = HomeRevision { home: here.id(), revision: here.accounts("there").await.0 + 1 };
@@ -310,7 +314,8 @@ async fn a_home_that_was_rolled_back_waits_for_an_operator_even_when_its_revisio
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_who_no_longer_follows_has_no_access_until_it_follows_again() {
-    let (here, there) = (Region::new(1).await, Region::new(2).await);
+    let here = Region::new(1).await;
+    let there = Region::new(2).await;
     here.know("there", &there, true, false).await;
     there.know("here", &here, false, true).await;
     let vouch = |admin, issued_ms| {
@@ -342,7 +347,8 @@ async fn a_user_who_no_longer_follows_has_no_access_until_it_follows_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_password_that_the_directory_has_replaced_opens_no_other_region() {
-    let (here, there) = (Region::new(1).await, Region::new(2).await);
+    let here = Region::new(1).await;
+    let there = Region::new(2).await;
     here.know("there", &there, true, false).await;
     there.know("here", &here, false, true).await;
     let user = here.create_user("ann").await;
@@ -375,7 +381,8 @@ async fn a_password_that_the_directory_has_replaced_opens_no_other_region() {
 /// Administrators are not sent even if the other side asks for them.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_administrator_is_never_told_of() {
-    let (here, there) = (Region::new(1).await, Region::new(2).await);
+    let here = Region::new(1).await;
+    let there = Region::new(2).await;
     here.know("there", &there, true, false).await;
     there.know("here", &here, false, true).await;
     let ann = here.create_user("ann").await;
@@ -393,7 +400,8 @@ async fn an_administrator_is_never_told_of() {
 
 #[tokio::test]
 async fn a_page_without_bounds_is_refused() {
-    let (here, there) = (Region::new(1).await, Region::new(2).await);
+    let here = Region::new(1).await;
+    let there = Region::new(2).await;
     there.know("here", &here, false, true).await;
     let wire = Wire::to(&there, "here", false);
     for (first, last) in [(0, u64::MAX), (5, 4)] {
@@ -408,7 +416,8 @@ async fn a_page_without_bounds_is_refused() {
 /// User numbers differ between regions.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_policy_follows_when_all_whom_it_names_are_there_and_rules_are_kept_in_any_case() {
-    let (here, there) = (Region::new(1).await, Region::new(2).await);
+    let here = Region::new(1).await;
+    let there = Region::new(2).await;
     there.create_user("somebody").await;
     let ann = here.create_user("ann").await;
     here.know("there", &there, true, false).await;
