@@ -3,6 +3,8 @@
 //! Does not own: the records (`metadata::named_key`), which objects get a named key (the callers).
 //! Invariant: no key is stored or logged in the clear. Each use reads the record, so a disabled key opens nothing.
 
+pub mod deletion;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,6 +73,12 @@ impl KeyFault {
             Self::Failed(error) => error,
             lasting => Error::new(kind, lasting.to_string()),
         }
+    }
+}
+
+impl From<KeyFault> for Error {
+    fn from(fault: KeyFault) -> Self {
+        fault.into_error(ErrorKind::Conflict)
     }
 }
 

@@ -28,7 +28,7 @@ pub enum EncryptionKeyCommand {
     Disable { name: String },
     /// Allow them again
     Enable { name: String },
-    /// Delete a disabled key; its objects can never be read again
+    /// Delete a disabled key that no locked version needs; its objects can never be read again
     Delete { name: String },
 }
 

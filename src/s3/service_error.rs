@@ -76,6 +76,7 @@ impl From<Error> for S3Error {
             | Error::TooManyArchives { .. }
             | Error::BucketNotDeletable { .. }
             | Error::BucketInTheWay(_)
+            | Error::KeyNeeded(_)
             | Error::NoHeir
             | Error::InexactUserName(_)
             | Error::Busy(_)

@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 
 use onggi_base::admission::Overload;
 use onggi_cluster::key_ring::KeyFault;
+use onggi_cluster::key_ring::deletion::LockedVersion;
 use onggi_cluster::metadata::limits::TooLong;
 use onggi_cluster::metadata::object::{ChecksumAlgorithm, VersionRecord};
 use onggi_cluster::metadata::outcome::{Outcome, Refusal};
@@ -91,6 +92,12 @@ pub enum Error {
     /// Not `KeyFault::Failed`, which is an error of the cluster.
     #[error(transparent)]
     NamedKey(KeyFault),
+    #[error(
+        "the encryption key cannot be deleted: retention or a legal hold keeps version {} of the object {:?} in the bucket \
+         `{}`, which needs the key; leave the key disabled until all its locks have ended",
+        .0.version_id, .0.key, .0.bucket
+    )]
+    KeyNeeded(Box<LockedVersion>),
     #[error("policy: {0}")]
     Policy(#[from] PolicyFault),
     #[error("destination of a replication rule: {0}")]
@@ -196,7 +203,7 @@ impl Error {
             | Self::Destination(_)
             | Self::Body(_) => ErrorKind::Invalid,
             Self::CursorReset | Self::BucketInTheWay(_) | Self::NoHeir | Self::SecretIsPassword => ErrorKind::Conflict,
-            Self::NamedKey(_) => ErrorKind::Conflict,
+            Self::NamedKey(_) | Self::KeyNeeded(_) => ErrorKind::Conflict,
             Self::Vanished => ErrorKind::Unavailable,
             Self::HashPending | Self::TooManyArchives { .. } | Self::Busy(_) | Self::Overload(_) => {
                 ErrorKind::Overloaded

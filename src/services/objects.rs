@@ -23,6 +23,7 @@ use onggi_cluster::id::OwnerKey;
 use onggi_cluster::metadata::acl::Acl;
 use onggi_cluster::metadata::bucket::{BucketRecord, Versioning};
 use onggi_cluster::metadata::lifecycle::{self, LifecycleRecord, ObjectTraits};
+use onggi_cluster::metadata::named_key::SealedKey;
 use onggi_cluster::metadata::notification::EventKind;
 use onggi_cluster::metadata::object::alias::VersionAlias;
 use onggi_cluster::metadata::object::command::{DeleteObject, PutObject, VersionSelector, WriteCondition};
@@ -335,7 +336,15 @@ impl ObjectService {
         // Nodes with format level 1 do not know tokens. Until all nodes are upgraded, a repeated request is another
         // rename.
         let token = options.token.filter(|_| self.metadata.level() >= Level(2));
-        let in_bucket = self.metadata.read_bucket(principal, &target.bucket, |_, _, _| Ok(())).await?;
+        let source_key = options.source.as_str().to_owned();
+        let read = move |view: &dyn MetadataView, owner, bucket: &BucketRecord| {
+            key_to_be_locked(view, owner, bucket, &source_key)
+        };
+        let in_bucket = self.metadata.read_bucket(principal, &target.bucket, read).await?;
+        if let Some(sealed_key) = &in_bucket.found {
+            self.encryption.keys.claim(sealed_key).await?;
+        }
+        let target_key = target.key.as_str().to_owned();
         let (bucket, source, target) = (in_bucket.bucket.id, options.source.into_string(), target.key.into_string());
         let (source_condition, target_condition) = (options.source_condition, options.target_condition);
         self.metadata.require_condition(&target_condition).await?;
@@ -355,6 +364,10 @@ impl ObjectService {
             None => OwnerChange::RenameObject { bucket, source, target, source_condition, target_condition, random },
         };
         let written = self.write(principal, (in_bucket.owner, &in_bucket.bucket), rename).await?;
+        if written.versioned {
+            Box::pin(self.encryption.keys.confirm_version(in_bucket.owner, bucket, &target_key, written.version))
+                .await?;
+        }
         let place = (principal, &in_bucket.bucket);
         self.live.written(EventKind::Copy, place, watched_target, &written);
         // The outcome does not have the id of the source's delete marker.
@@ -478,11 +491,32 @@ impl ObjectService {
         place: (OwnerKey, &BucketRecord),
         change: OwnerChange,
     ) -> Result<ObjectWritten> {
-        match self.metadata.commit_in_bucket(principal, place, change).await? {
+        let sealed_key = match &change {
+            OwnerChange::PutObjectWith { options, .. } | OwnerChange::CopyObjectWith { options, .. } => {
+                options.sealed_key.clone()
+            }
+            _ => None,
+        };
+        let commit = self.metadata.commit_in_bucket(principal, place, change);
+        match self.encryption.keys.commit_under(sealed_key.as_ref(), commit).await? {
             Outcome::ObjectWritten(written) => Ok(written),
             outcome => Err(Error::unexpected(outcome)),
         }
     }
+}
+
+/// Returns the sealed key of the object that is renamed, if the bucket's default retention will lock the new version.
+fn key_to_be_locked(
+    view: &dyn MetadataView,
+    owner: OwnerKey,
+    bucket: &BucketRecord,
+    source: &str,
+) -> onggi_cluster::Result<Option<SealedKey>> {
+    if bucket.object_lock.is_none_or(|lock| lock.default_retention.is_none()) {
+        return Ok(None);
+    }
+    let latest = object::query::version(view, owner, bucket.id, source, VersionSelector::Latest)?;
+    Ok(latest.and_then(|(version, _)| version.options.sealed_key))
 }
 
 /// Locked versions cannot be deleted for years, so require a checksum of the body: `is_proven`. The final decision on

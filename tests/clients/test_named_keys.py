@@ -6,6 +6,7 @@ import json
 import os
 import subprocess
 from contextlib import ExitStack
+from datetime import datetime, timezone
 from pathlib import Path
 
 import pytest
@@ -123,6 +124,61 @@ def test_the_life_of_a_key(https_server, s3, bucket, new_key):
         manage(https_server, command, key)
     assert code_of(s3.get_object, Bucket=bucket, Key="old") == "KMS.NotFoundException", "another key of the same name"
     assert read(s3, bucket, "moved") == (b"old", other)
+
+
+FAR_AHEAD = datetime(2100, 1, 1, tzinfo=timezone.utc)
+
+
+def test_a_key_stays_while_a_locked_version_needs_it(https_server, new_key):
+    administer(BINARY, https_server, "user", "create", "archivist")
+    s3, key, other = endpoint_of(BINARY, https_server, "archivist").boto3(), new_key(), new_key()
+    s3.create_bucket(Bucket="archive", ObjectLockEnabledForBucket=True)
+    ledger = {"Bucket": "archive", "Key": "ledger"}
+    s3.put_object(Bucket="archive", Key="deed", ObjectLockMode="COMPLIANCE", ObjectLockRetainUntilDate=FAR_AHEAD, **under(other))
+    put = s3.put_object(**ledger, Body=b"jar", ObjectLockMode="GOVERNANCE", ObjectLockRetainUntilDate=FAR_AHEAD, **under(key))
+    s3.delete_object(**ledger)
+    ledger["VersionId"] = put["VersionId"]
+    for name in (key, other):
+        manage(https_server, "disable", name)
+
+    def why_kept(name):
+        return json.loads(refusal(https_server, "delete", name))["error"]["message"]
+
+    assert '"deed" in the bucket `archive`' in why_kept(other)
+    obstacle = f'version {put["VersionId"]} of the object "ledger" in the bucket `archive`'
+    assert obstacle in why_kept(key)
+
+    s3.put_object_legal_hold(**ledger, LegalHold={"Status": "ON"})
+    s3.put_object_retention(**ledger, Retention={}, BypassGovernanceRetention=True)
+    assert obstacle in why_kept(key), "a hold can be placed while the key is disabled"
+    manage(https_server, "enable", key)
+    assert s3.get_object(**ledger)["Body"].read() == b"jar"
+
+    s3.put_object_legal_hold(**ledger, LegalHold={"Status": "OFF"})
+    for command in ("disable", "delete"):
+        manage(https_server, command, key)
+
+
+def test_nothing_is_locked_after_its_key_was_deleted(https_server, s3, bucket, new_key):
+    key, lost = new_key(), {"Bucket": bucket, "Key": "lost"}
+    enable_versioning(s3, bucket)
+    s3.put_object(**lost, Body=b"jar", **under(key))
+    upload = {**lost, "UploadId": s3.create_multipart_upload(**lost, **under(key))["UploadId"]}
+    parts = {"Parts": [{"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1)["ETag"]}]}
+    rule = {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 1}}
+    s3.put_object_lock_configuration(Bucket=bucket, ObjectLockConfiguration={"ObjectLockEnabled": "Enabled", "Rule": rule})
+    for command in ("disable", "delete", "create"):
+        manage(https_server, command, key)
+    for call, parameters in [
+        (s3.put_object_legal_hold, {**lost, "LegalHold": {"Status": "ON"}}),
+        (s3.put_object_retention, {**lost, "Retention": {"Mode": "COMPLIANCE", "RetainUntilDate": FAR_AHEAD}}),
+        (s3.complete_multipart_upload, {**upload, "MultipartUpload": parts}),
+        (s3.rename_object, {"Bucket": bucket, "Key": "renamed", "RenameSource": f"/{bucket}/lost"}),
+    ]:
+        assert code_of(call, **parameters) == "KMS.NotFoundException", call
+    s3.put_object_legal_hold(**lost, LegalHold={"Status": "OFF"})
+    (version,) = s3.list_object_versions(Bucket=bucket)["Versions"]
+    s3.delete_object(**lost, VersionId=version["VersionId"])
 
 
 def test_who_may_use_a_key(https_server, endpoint, s3, bucket, new_key, fetch):

@@ -1,11 +1,13 @@
 //! Named keys, under which objects are encrypted (SSE-KMS, docs/s3/encryption.md): records of the system group.
-//! Does not own: the cryptography, and who keeps a key safe (the cluster's `key_ring`).
+//! Does not own: the cryptography, and who keeps a key safe (the cluster's `key_ring`), which also has the steps
+//! of a deletion.
 //! Cost: `named_keys` is linear in what it returns.
 //! Invariant: a key never loses a version, because objects name theirs by its position.
 
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use onggi_storage_engine::format::Level;
 
 use crate::apply::{Decision, Draft};
 use crate::error::Result;
@@ -19,7 +21,7 @@ use crate::view::{MetadataView, record};
 /// The key of requests that name none. It is created when it is first needed.
 pub const DEFAULT_KEY: &str = "default";
 
-#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[derive(Clone, Debug, PartialEq, Record)]
 #[record("named key record")]
 pub struct NamedKeyRecord {
     pub name: String,
@@ -33,6 +35,9 @@ pub struct NamedKeyRecord {
     pub outside: Option<String>,
     /// Each is 256 random bits, wrapped. New objects get the last one.
     pub versions: Vec<Bytes>,
+    /// Every change of the key gives it a value that no key has had before.
+    #[since(level = 4)]
+    pub revision: u64,
 }
 
 /// The key of one object, sealed under a version of a named key.
@@ -55,9 +60,16 @@ pub enum KeyChange {
     RotateKey { first: Bytes, versions: Vec<Bytes> },
     #[tag(2)]
     EnableKey(bool),
-    /// Refused while the key is enabled: whoever disabled it has seen what fails without it.
+    /// Like `DeleteKeyAt`, at any revision. Only releases up to format level 3 propose it.
     #[tag(3)]
     DeleteKey,
+    /// From level 4 on. Changes only the revision.
+    #[tag(4)]
+    TouchKey,
+    /// From level 4 on. Refused if the key has another revision, and while the key is enabled: whoever disabled it has
+    /// seen what fails without it.
+    #[tag(5)]
+    DeleteKeyAt { revision: u64 },
 }
 
 /// A valid name is safe in ARNs, paths and tables.
@@ -83,7 +95,7 @@ pub fn arn_of(name: &str) -> String {
 
 pub(crate) fn change(draft: &mut Draft<'_>, name: &str, change: &KeyChange) -> Decision<Outcome> {
     let (place, now_ms) = (SystemSpace.named_key(name), draft.time_ms);
-    let key = match (change, draft.get::<NamedKeyRecord>(&place)?) {
+    let mut key = match (change, draft.get::<NamedKeyRecord>(&place)?) {
         (KeyChange::CreateKey { .. }, Some(_)) => return Err(Refusal::NamedKeyExists.into()),
         (KeyChange::CreateKey { user, outside, wrapped }, None) => NamedKeyRecord {
             name: name.to_owned(),
@@ -93,6 +105,7 @@ pub(crate) fn change(draft: &mut Draft<'_>, name: &str, change: &KeyChange) -> D
             user: *user,
             outside: outside.clone(),
             versions: vec![wrapped.clone()],
+            revision: 0,
         },
         (_, None) => return Err(Refusal::NoSuchNamedKey.into()),
         (KeyChange::RotateKey { first, versions }, Some(key)) => {
@@ -105,12 +118,21 @@ pub(crate) fn change(draft: &mut Draft<'_>, name: &str, change: &KeyChange) -> D
             NamedKeyRecord { rotated_ms: now_ms, versions: versions.clone(), ..key }
         }
         (KeyChange::EnableKey(enabled), Some(key)) => NamedKeyRecord { enabled: *enabled, ..key },
-        (KeyChange::DeleteKey, Some(key)) if key.enabled => return Err(Refusal::NamedKeyEnabled.into()),
-        (KeyChange::DeleteKey, Some(_)) => {
+        (KeyChange::TouchKey, Some(key)) => key,
+        (KeyChange::DeleteKey | KeyChange::DeleteKeyAt { .. }, Some(key)) if key.enabled => {
+            return Err(Refusal::NamedKeyEnabled.into());
+        }
+        (KeyChange::DeleteKeyAt { revision }, Some(key)) if key.revision != *revision => {
+            return Err(Refusal::StaleNamedKey.into());
+        }
+        (KeyChange::DeleteKey | KeyChange::DeleteKeyAt { .. }, Some(_)) => {
             draft.delete(place);
             return Ok(Outcome::Done);
         }
     };
+    if draft.level >= Level(4) {
+        key.revision = draft.next_clock();
+    }
     draft.put(place, &key);
     Ok(Outcome::Done)
 }

@@ -245,7 +245,11 @@ impl VersionReceiver {
             }
             Some(_) => self.store(place, payload).await?,
         };
-        self.commit(place, replica, content).await
+        let sealed_key = match &content {
+            ReplicaContent::Sealed { sealed_key, .. } => Some(sealed_key.clone()),
+            _ => None,
+        };
+        self.keys.commit_under(sealed_key.as_ref(), Box::pin(self.commit(place, replica, content))).await
     }
 
     async fn store(&self, place: &Place, payload: Bytes) -> Result<ReplicaContent> {
@@ -318,10 +322,8 @@ impl VersionReceiver {
 
     async fn put_piece(&self, put: PutPiece, mut body: ContentStream) -> Result<PieceStored> {
         let place = &self.place(&put.target).await?;
-        let (owner, bucket, key, upload) = (place.owner, place.bucket, put.key.clone(), upload_of(put.version));
-        let read = move |view: &dyn MetadataView| upload::query::upload(view, owner, bucket, &key, upload);
-        let record = self.metadata.read(Route::Owner(owner), read).await?;
-        let sealed_key = record.and_then(|record| record.options.sealed_key);
+        let upload = upload_of(put.version);
+        let sealed_key = self.sealed_key_of(place, put.key.clone(), upload).await?;
         let key = match &sealed_key {
             Some(sealed) => Some(self.keys.open(sealed).await.map_err(|fault| fault.into_error(ErrorKind::Conflict))?),
             None => None,
@@ -337,15 +339,25 @@ impl VersionReceiver {
             return Err(Error::new(ErrorKind::Unavailable, "a piece does not match the source"));
         }
         let part = NewPart { number: put.number, content: writer.finish().await?, md5, checksum: put.checksum };
-        self.decide(place, OwnerChange::put_part(sealed_key, bucket, put.key, upload, part, place.quota_bytes)).await?;
+        self.decide(place, OwnerChange::put_part(sealed_key, place.bucket, put.key, upload, part, place.quota_bytes))
+            .await?;
         Ok(PieceStored { md5 })
+    }
+
+    async fn sealed_key_of(&self, place: &Place, key: String, upload: UploadId) -> Result<Option<SealedKey>> {
+        let Place { owner, bucket, .. } = *place;
+        let read = move |view: &dyn MetadataView| upload::query::upload(view, owner, bucket, &key, upload);
+        let record = self.metadata.read(Route::Owner(owner), read).await?;
+        Ok(record.and_then(|record| record.options.sealed_key))
     }
 
     async fn finish_version(&self, finish: FinishVersion) -> Result<()> {
         let place = &self.place(&finish.target).await?;
         let upload = upload_of(finish.replica.version);
         let content = ReplicaContent::Upload { upload, parts: finish.pieces };
-        match self.commit(place, finish.replica, content).await? {
+        let sealed_key = self.sealed_key_of(place, finish.replica.key.clone(), upload).await?;
+        let commit = Box::pin(self.commit(place, finish.replica, content));
+        match self.keys.commit_under(sealed_key.as_ref(), commit).await? {
             None => Ok(()),
             Some(reason) => Err(Error::new(ErrorKind::Unavailable, reason)),
         }

@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use bytes::Bytes;
 use http::StatusCode;
-use onggi_cluster::metadata::named_key::{KeyChange, NamedKeyRecord, is_key_name};
+use onggi_cluster::metadata::named_key::{NamedKeyRecord, is_key_name};
 
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
@@ -36,7 +36,7 @@ pub async fn list(State(api): State<AdminApi>) -> Result<Json<EncryptionKeys>> {
 
 pub async fn update(State(api): State<AdminApi>, Path(name): Path<String>, body: Bytes) -> Result<Json<EncryptionKey>> {
     let UpdateEncryptionKey { enabled } = wire::parse(&body)?;
-    api.services.encryption.change_key(&name, KeyChange::EnableKey(enabled)).await?;
+    api.services.encryption.set_key_enabled(&name, enabled).await?;
     show(&api, &name).await
 }
 
@@ -46,7 +46,7 @@ pub async fn rotate(State(api): State<AdminApi>, Path(name): Path<String>) -> Re
 }
 
 pub async fn delete(State(api): State<AdminApi>, Path(name): Path<String>) -> Result<StatusCode> {
-    api.services.encryption.change_key(&name, KeyChange::DeleteKey).await?;
+    api.services.encryption.delete_key(&name).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

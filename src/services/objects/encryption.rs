@@ -6,10 +6,13 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use md5::{Digest, Md5};
+use onggi_base::observability::access;
 use onggi_cluster::DataKey;
 use onggi_cluster::id::{OwnerKey, UserId};
+use onggi_cluster::key_ring::deletion::KeyDeletion;
 use onggi_cluster::key_ring::{KeyChoice, KeyRing};
 use onggi_cluster::metadata::bucket::{BucketRecord, DefaultKey};
+use onggi_cluster::metadata::limits::check_text;
 use onggi_cluster::metadata::named_key::{self, KeyChange, NamedKeyRecord, SealedKey};
 use onggi_cluster::metadata::object::{CustomerKeyCheck, VersionOptions};
 use onggi_cluster::metadata::outcome::Refusal;
@@ -116,7 +119,7 @@ impl CustomerKey {
 #[derive(Clone)]
 pub struct EncryptionService {
     metadata: MetadataAccess,
-    keys: KeyRing,
+    pub(super) keys: KeyRing,
 }
 
 /// A bucket that gets a new object.
@@ -229,7 +232,23 @@ impl EncryptionService {
         self.change_key(name, self.keys.rotation(&self.key(name).await?).await?).await
     }
 
-    pub async fn change_key(&self, name: &str, change: KeyChange) -> Result<()> {
+    pub async fn set_key_enabled(&self, name: &str, is_enabled: bool) -> Result<()> {
+        self.change_key(name, KeyChange::EnableKey(is_enabled)).await
+    }
+
+    /// Refused while the key is enabled, or a locked version needs it.
+    pub async fn delete_key(&self, name: &str) -> Result<()> {
+        self.metadata.require_level(Level(4)).await?;
+        check_text("ChangeNamedKey.name", name.len())?;
+        let _step = access::proposes();
+        match Box::pin(self.keys.delete(name)).await? {
+            KeyDeletion::Done => Ok(()),
+            KeyDeletion::Refused(refusal) => Err(Error::Refused(refusal)),
+            KeyDeletion::Needed(locked) => Err(Error::KeyNeeded(Box::new(locked))),
+        }
+    }
+
+    async fn change_key(&self, name: &str, change: KeyChange) -> Result<()> {
         self.metadata.require_level(Level(2)).await?;
         self.metadata.commit_system(SystemChange::ChangeNamedKey { name: name.to_owned(), change }).await.map(drop)
     }

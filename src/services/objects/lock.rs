@@ -46,7 +46,9 @@ impl ObjectLockService {
         let found = self.find(principal, target, version).await?;
         let (bucket, key, version) = (found.bucket.id, found.key.into_string(), found.version);
         let change = OwnerChange::SetRetention { bucket, key, version, retention, bypass_governance };
-        self.metadata.commit(found.owner, change).await.map(drop)
+        // A lock can be removed even if the version's key is gone.
+        let needed_key = retention.and(found.sealed_key.as_ref());
+        self.objects.encryption.keys.commit_under(needed_key, self.metadata.commit(found.owner, change)).await.map(drop)
     }
 
     pub async fn set_legal_hold(
@@ -59,7 +61,8 @@ impl ObjectLockService {
         let found = self.find(principal, target, version).await?;
         let (bucket, key, version) = (found.bucket.id, found.key.into_string(), found.version);
         let change = OwnerChange::SetLegalHold { bucket, key, version, is_on };
-        self.metadata.commit(found.owner, change).await.map(drop)
+        let needed_key = if is_on { found.sealed_key.as_ref() } else { None };
+        self.objects.encryption.keys.commit_under(needed_key, self.metadata.commit(found.owner, change)).await.map(drop)
     }
 
     async fn find(

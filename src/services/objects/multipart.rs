@@ -278,8 +278,10 @@ impl MultipartService {
         let object = if bucket_view::is_drive(&bucket) {
             DriveBucket { metadata: &self.metadata, principal, owner, bucket: &bucket }.complete(complete).await?
         } else {
-            let change = OwnerChange::CompleteUpload(complete);
-            match self.metadata.commit_in_bucket(principal, (owner, &bucket), change).await? {
+            let sealed_key = upload.as_ref().and_then(|upload| upload.options.sealed_key.as_ref());
+            let commit =
+                self.metadata.commit_in_bucket(principal, (owner, &bucket), OwnerChange::CompleteUpload(complete));
+            match self.encryption.keys.commit_under(sealed_key, commit).await? {
                 Outcome::ObjectWritten(written) => written,
                 outcome => return Err(Error::unexpected(outcome)),
             }
@@ -319,6 +321,10 @@ impl MultipartService {
             }
             Err(error) => return Err(error),
         };
+        // The first request may have failed between its commit and its second claim of the key.
+        if let Some(sealed_key) = &found.sealed_key {
+            self.encryption.keys.claim(sealed_key).await?;
+        }
         // A completion says nothing of a key of the client.
         let encryption = if found.customer_key_check.is_some() { Encryption::None } else { found.encryption() };
         let expiry = of_written(rules, target.key.as_str(), &found.object.tags)(&object);

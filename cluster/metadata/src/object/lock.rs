@@ -41,6 +41,11 @@ impl Field for ObjectLock {
 
 impl ObjectLock {
     pub const NONE: Self = Self { retention: None, legal_hold: None };
+
+    /// Returns whether the lock keeps its version from a deletion that bypasses nothing.
+    pub fn is_in_force(&self, earliest_ms: u64) -> bool {
+        check_removal(self, false, earliest_ms).is_err()
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
 use onggi_cluster::data::ContentStream;
-use onggi_cluster::key_ring::KeyChoice;
+use onggi_cluster::key_ring::{KeyChoice, KeyFault};
 use onggi_cluster::{Error, ErrorKind, Result};
 use onggi_metadata::bucket::DefaultKey;
 use onggi_metadata::command::Change;
@@ -170,6 +170,10 @@ impl Delivery<'_> {
     }
 
     async fn copy(&self, bucket: BucketId, source: Source) -> DeliveryResult {
+        let sealed_key = match &source {
+            Source::Version(version) => version.sealed_key.clone(),
+            Source::Tags { .. } => None,
+        };
         let change = match source {
             Source::Tags { key, version, tags } => {
                 OwnerChange::SetReplicaTags(SetReplicaTags { bucket, key, version, tags })
@@ -183,7 +187,8 @@ impl Delivery<'_> {
             }
         };
         let change = Change::Owner { owner: self.owner, change };
-        match self.sender.metadata.commit(change).await {
+        let commit = Box::pin(async { self.sender.metadata.commit(change).await.map_err(KeyFault::Failed) });
+        match self.sender.keys.commit_under(sealed_key.as_ref(), commit).await {
             Ok(Outcome::ReplicaStands) => DeliveryResult::Delivered,
             // The next look at the row finds that the version is gone.
             Ok(Outcome::Refused(Refusal::CopySourceGone)) => {
@@ -193,6 +198,7 @@ impl Delivery<'_> {
                 DeliveryResult::Refused(format!("bucket {} has no versioning", self.destination.bucket))
             }
             Ok(outcome) => DeliveryResult::Failed(format!("{outcome:?}")),
+            Err(fault @ KeyFault::Missing(_)) => DeliveryResult::Failed(fault.to_string()),
             Err(error) => DeliveryResult::Refused(error.to_string()),
         }
     }
