@@ -168,7 +168,7 @@ impl BucketAccess {
 
     /// Returns whether the policy denies the request explicitly.
     pub fn denies(&self, asker: Requester<'_>, ask: &Access) -> bool {
-        self.policy.as_ref().is_some_and(|policy| policy.denies(asker, ask))
+        self.policy.as_ref().is_some_and(|policy| policy.denies(asker, ask) || policy.denies_caller(asker, ask))
     }
 
     /// Returns whether the policy allows it to an IAM user or role of the bucket's own account.

@@ -9,7 +9,7 @@ from http.client import HTTPSConnection
 from pathlib import Path
 
 from drive_user import administer, endpoint_of
-from test_iam import code_of, with_key
+from test_iam import code_of, with_key, with_session
 
 EVERYTHING = {"Effect": "Allow", "Action": "s3:*", "Resource": "*"}
 
@@ -145,3 +145,46 @@ def test_a_policy_demands_a_version_of_tls(endpoint, s3, bucket):
         with closing(HTTPSConnection(endpoint.host, context=context, timeout=60)) as connection:
             connection.request("GET", f"/{bucket}/a")
             assert connection.getresponse().status == status
+
+
+def test_a_federated_session_escapes_no_deny_of_its_caller(endpoint, s3, bucket):
+    iam = endpoint.boto3("iam")
+    broker = iam.create_user(UserName="minter", Tags=[{"Key": "staff", "Value": "temporary"}])["User"]
+    key = iam.create_access_key(UserName="minter")["AccessKey"]
+    conditions = {
+        "name": {"StringEquals": {"aws:username": "minter"}},
+        "arn": {"ArnEquals": {"aws:PrincipalArn": broker["Arn"]}},
+        "id": {"StringEquals": {"aws:userid": broker["UserId"]}},
+        "type": {"StringEquals": {"aws:PrincipalType": "User"}, "StringLike": {"aws:PrincipalArn": "*/minter"}},
+        "tag": {"StringEquals": {"aws:PrincipalTag/staff": "temporary"}},
+    }
+
+    def denies(place, **whom):
+        by_condition = [deny("s3:PutObject", f"{bucket}/{place}/{name}", Condition=test, **whom) for name, test in conditions.items()]
+        return [*by_condition, deny("s3:PutObject", f"{bucket}/{place}/${{aws:username}}", **whom)]
+
+    anything = {"Effect": "Allow", "Action": "*", "Resource": "*"}
+    iam.put_user_policy(UserName="minter", PolicyName="rights", PolicyDocument=policy(anything, *denies("user")))
+    by_principal = deny("s3:PutObject", f"{bucket}/principal", Principal={"AWS": broker["Arn"]})
+    s3.put_bucket_policy(Bucket=bucket, Policy=policy(by_principal, *denies("bucket", Principal="*")))
+
+    def federated(sts, *statements, **more):
+        token = sts.get_federation_token(Name="guest", Policy=policy(EVERYTHING, *statements), **more)
+        return with_session(endpoint, token["Credentials"])
+
+    sts = with_key(endpoint, key, "sts")
+    guest = federated(sts, Tags=[{"Key": "staff", "Value": "permanent"}])
+    for name in ["principal", *(f"{place}/{name}" for place in ("user", "bucket") for name in [*conditions, "minter"])]:
+        assert code_of(guest.put_object, Bucket=bucket, Key=name) == "AccessDenied", name
+    guest.put_object(Bucket=bucket, Key="open")
+    of_owner = federated(endpoint.boto3("sts"))
+    assert code_of(of_owner.put_object, Bucket=bucket, Key="bucket/root") == "AccessDenied"
+    of_owner.put_object(Bucket=bucket, Key="bucket/name")
+
+    # The policy of the session is about the session alone.
+    only_at_home = {"Effect": "Deny", "Action": "s3:*", "NotResource": f"arn:aws:s3:::{bucket}/${{aws:userid}}"}
+    federated(sts, only_at_home).put_object(Bucket=bucket, Key="000000000001:guest")
+
+    iam.delete_access_key(UserName="minter", AccessKeyId=key["AccessKeyId"])
+    iam.delete_user_policy(UserName="minter", PolicyName="rights")
+    iam.delete_user(UserName="minter")

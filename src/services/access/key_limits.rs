@@ -106,7 +106,10 @@ impl KeyLimits {
 
     /// Returns whether a Deny applies.
     pub fn deny(&self, asker: Requester<'_>, ask: &Access) -> bool {
+        // The last layer of a federated user has the policies of the session, which are not about its caller.
+        let layers_of_caller = self.layers.split_last().map_or(&[][..], |(_, earlier)| earlier);
         self.layers.iter().flatten().any(|policy| policy.denies(asker, ask))
+            || layers_of_caller.iter().flatten().any(|policy| policy.denies_caller(asker, ask))
     }
 }
 

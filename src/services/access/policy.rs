@@ -268,6 +268,12 @@ impl Policy {
             || self.says(Effect::Deny, asker, ask).next().is_some()
     }
 
+    /// Returns whether the request comes from a federated user, and a Deny applies to the caller of GetFederationToken.
+    /// Callers choose the name and the tags of their sessions, and must not escape a Deny by that.
+    pub fn denies_caller(&self, asker: Requester<'_>, ask: &Access) -> bool {
+        asker.facts.caller().is_some_and(|facts| self.denies(Requester { facts, ..asker }, ask))
+    }
+
     /// Returns whether one statement denies every action on every resource, without a condition.
     pub fn denies_everything(&self) -> bool {
         self.statements.iter().any(|said| {

@@ -18,9 +18,11 @@ pub struct Facts {
     values: Vec<(Cow<'static, str>, String)>,
     /// Keys that begin with one of these, and have no value here, may have any.
     unknown: Vec<&'static str>,
+    /// For a federated user: the facts that the same request would have if the session's caller had sent it.
+    caller: Option<Box<Facts>>,
 }
 
-pub static NO_FACTS: Facts = Facts { values: Vec::new(), unknown: Vec::new() };
+pub static NO_FACTS: Facts = Facts { values: Vec::new(), unknown: Vec::new(), caller: None };
 
 impl Facts {
     pub fn add(&mut self, key: impl Into<Cow<'static, str>>, value: impl Into<String>) {
@@ -41,6 +43,17 @@ impl Facts {
         self.values.retain(|(key, _)| other.values.iter().all(|(replaced, _)| replaced != key));
         self.values.extend(other.values.iter().cloned());
         self.unknown.extend(&other.unknown);
+        if let Some(caller) = &mut self.caller {
+            caller.overlay(other);
+        }
+    }
+
+    pub(crate) fn set_caller(&mut self, caller: Self) {
+        self.caller = Some(Box::new(caller));
+    }
+
+    pub(super) fn caller(&self) -> Option<&Self> {
+        self.caller.as_deref()
     }
 
     fn has(&self, name: &str) -> bool {

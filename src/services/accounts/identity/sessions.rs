@@ -186,7 +186,6 @@ impl IdentityService {
             Some(issued_s) => facts.add("aws:tokenissuetime", issued_s.to_string()),
             None => facts.add_unknown("aws:tokenissuetime"),
         }
-        facts.add_named(PRINCIPAL_TAG, &session.tags);
         facts.add_named("jwt:", session.claims.iter().flat_map(|claims| &claims.pairs));
         let is_of_token = !matches!(session.parent, SessionParent::AccessKey(_));
         if is_of_token && session.claims.is_none_or(|claims| claims.is_partial) {
@@ -214,10 +213,14 @@ impl IdentityService {
             None => parent.ok_or(Error::UnknownAccessKey)?,
         };
         let mut limits = principal.limits.as_deref().cloned().unwrap_or_default();
+        let mut tags = Facts::default();
+        tags.add_named(PRINCIPAL_TAG, &session.tags);
+        limits.facts.overlay(&tags);
         let limits = match (session.federated, session.policy) {
             (Some(FederatedUser { name, links }), policy) => {
                 let managed = self.managed_policies(principal.user, links).await?.ok_or(Error::AccessDenied)?;
                 limits.federated_user = Some(name);
+                limits.facts.set_caller(principal.facts());
                 limits.and_any(managed.iter().chain(&policy).map(String::as_str))
             }
             (None, Some(policy)) => limits.and(&policy),
