@@ -170,7 +170,7 @@ pub fn path_of(head: &Parts) -> &str {
 }
 
 // Audit log: one line for an admin request, accepted or refused, with the target `onggi::audit`.
-// Invariant: request bodies are never logged, because they may contain secrets.
+// Invariant: this line has nothing of the body, which may contain secrets (see `audit`).
 
 pub struct Action {
     method: Method,

@@ -5,6 +5,7 @@
 // The futures of requests are nested deeper than the default limit.
 #![recursion_limit = "256"]
 
+mod audit;
 mod auth;
 mod error;
 pub mod message;

@@ -88,7 +88,8 @@ impl RequestEnd {
     }
 
     pub fn answered(&mut self, status: StatusCode, operation: Option<OperationName>) {
-        self.answer = Some((status.as_u16(), operation.map_or("unknown", |name| name.0)));
+        let operation = operation.map(|name| name.0).or_else(|| self.note.lock().operation);
+        self.answer = Some((status.as_u16(), operation.unwrap_or("unknown")));
         self.until_answer = Some(self.started.elapsed());
     }
 

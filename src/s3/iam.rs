@@ -98,6 +98,9 @@ impl IamApi {
         let form = form_text(&body)?;
         // Some clients of MinIO send the parameters in the query.
         let form = Query::parse(if form.is_empty() { head.uri.query().unwrap_or("") } else { form })?;
+        if let Some(action) = Call::action_in(&form) {
+            access::set_operation(action);
+        }
         let now = self.services.accounts.latest_time();
         let sender = |caller| condition_keys::sender(caller, info.origin(), None, &head.headers, now);
         Ok(if form.get("Action") == Some(WITH_TOKEN) {

@@ -84,6 +84,55 @@ def test_the_audit_log_says_who_did_what_in_its_file_and_at_its_webhook(tmp_path
     assert "signed in" not in server.log.read_text()
 
 
+def test_the_audit_log_says_what_was_changed_and_has_no_secret(tmp_path):
+    file, read_only = tmp_path / "audit.log", "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess"
+    with ExitStack() as stack:
+        url, _ = receiver(stack)
+        server = start(stack, tmp_path / "onggi", f"audit.file={file}", "notifications.allowed_networks=127.0.0.0/8")
+        ann, ben = (Drive(sign_up(BINARY, server, name)) for name in ("ann", "ben"))
+        ann.put("/plans/kiln", b"text")
+        offer = ann.session.post(f"{ann.url}/transfers/create", json={"path": "/plans", "user": "ben"}, timeout=60).json()
+        ben.session.post(f"{ben.url}/transfers/accept", json={"transfer": offer["id"]}, timeout=60).raise_for_status()
+        for command in [
+            "user second-factor require ben",
+            "user second-factor waive ben",
+            "mail address ben ben@example.com",
+            f"notification-target add hook {url}/hidden-path?hidden-query",
+            "space create market",
+            "space add market ann --role manager",
+            "space remove market ann",
+        ]:
+            administer(BINARY, server, *command.split())
+        key = json.loads(administer(BINARY, server, "--json", "key", "create", "ann", "--bucket", "jars", "--read-only"))
+        iam = server.endpoint.boto3("iam")
+        iam.create_user(UserName="ci")
+        iam.attach_user_policy(UserName="ci", PolicyArn=read_only)
+        of_ci = iam.create_access_key(UserName="ci")["AccessKey"]
+        session = server.endpoint.boto3("sts").assume_role(RoleArn="arn:aws:iam:::role/any", RoleSessionName="job", ExternalId="hidden-id")
+        wait_until("the transfer has ended", lambda: "end a transfer" in file.read_text())
+    text = file.read_text()
+    entries = [json.loads(line) for line in text.splitlines()]
+
+    def details(**fields):
+        return [entry["details"] for entry in entries if "details" in entry and fields.items() <= entry.items()]
+
+    assert details(path="/admin/v1/users")[0] == {"name": "ann", "admin": False, "quota_bytes": None, "password": "(redacted)"}
+    assert details(path="/admin/v1/users/ben/second-factor") == [{"required": True}, {"required": False}]
+    assert details(path="/admin/v1/users/ben/mail") == [{"address": "ben@example.com"}]
+    assert details(path="/admin/v1/notification-targets") == [{"name": "hook", "host": "127.0.0.1", "token": None}]
+    (limited,) = details(path="/admin/v1/users/ann/keys")
+    assert (limited["buckets"], limited["read_only"], limited["new_keys"][0]["access_key"]) == (["jars"], True, key["access_key"])
+    assert [entry["PolicyArn"] for entry in details(operation="AttachUserPolicy")] == [read_only]
+    assert [entry["new_keys"][0]["access_key"] for entry in details(operation="CreateAccessKey")] == [of_ci["AccessKeyId"]]
+    assert [entry["RoleSessionName"] for entry in details(operation="AssumeRole")] == ["job"]
+    assert [(entry["user"], entry["space"]) for entry in entries if entry["event"] == "shared folder"] == [("root", "market")] * 2
+    transfers = [entry for entry in entries if entry["event"] == "transfer"]
+    assert {(entry["from_name"], entry["to_name"], entry["folder_name"]) for entry in transfers} == {("ann", "ben", "plans")}
+    assert {entry["action"]: entry.get("outcome") for entry in transfers} == {"give a folder": None, "accept a folder": None, "end a transfer": "Done"}
+    secrets = [PASSWORD, "hidden-", key["secret_key"], of_ci["SecretAccessKey"], session["Credentials"]["SecretAccessKey"]]
+    assert [secret for secret in secrets if secret in text] == []
+
+
 def test_a_configuration_is_checked_with_its_files_and_nothing_is_started(tmp_path):
     def check(text):
         (tmp_path / "onggi.toml").write_text(text)

@@ -74,8 +74,12 @@ pub async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-pub async fn members(State(api): State<AdminApi>, Path(name): Path<String>) -> Result<Json<SpaceMembers>> {
-    let owner = owner(&api, &name).await?;
+pub async fn members(
+    State(api): State<AdminApi>,
+    Extension(admin): Extension<Principal>,
+    Path(name): Path<String>,
+) -> Result<Json<SpaceMembers>> {
+    let owner = owner(&api, &admin, &name).await?;
     let members = api.services.shares.members(&owner, WHOLE).await.map_err(of_share)?;
     Ok(Json(SpaceMembers { members: members.into_iter().map(shown_member).collect() }))
 }
@@ -88,7 +92,7 @@ pub async fn add(
     body: Bytes,
 ) -> Result<Json<SpaceMember>> {
     let asked: SpaceMember = wire::parse(&body)?;
-    let owner = owner(&api, &name).await?;
+    let owner = owner(&api, &admin, &name).await?;
     let role = match asked.role {
         SpaceRole::Viewer => MemberRole::Viewer,
         SpaceRole::Editor => MemberRole::Editor,
@@ -104,17 +108,22 @@ pub async fn add(
     Ok(Json(member))
 }
 
-pub async fn remove(State(api): State<AdminApi>, Path((name, user)): Path<(String, String)>) -> Result<StatusCode> {
-    let owner = owner(&api, &name).await?;
+pub async fn remove(
+    State(api): State<AdminApi>,
+    Extension(admin): Extension<Principal>,
+    Path((name, user)): Path<(String, String)>,
+) -> Result<StatusCode> {
+    let owner = owner(&api, &admin, &name).await?;
     api.services.shares.remove_member(&owner, WHOLE, &user).await.map_err(of_share)?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 pub async fn remove_team(
     State(api): State<AdminApi>,
+    Extension(admin): Extension<Principal>,
     Path((name, team)): Path<(String, String)>,
 ) -> Result<StatusCode> {
-    let owner = owner(&api, &name).await?;
+    let owner = owner(&api, &admin, &name).await?;
     api.services.shares.remove_team(&owner, WHOLE, &team).await.map_err(of_share)?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -124,8 +133,9 @@ async fn find(api: &AdminApi, name: &str) -> Result<UserRecord> {
 }
 
 /// The services only know owners, so an admin sets members in the name of the space.
-async fn owner(api: &AdminApi, name: &str) -> Result<Actor> {
-    Ok(Actor::new(Principal::new(find(api, name).await?, String::new()), "admin".to_owned()))
+async fn owner(api: &AdminApi, admin: &Principal, name: &str) -> Result<Actor> {
+    let space = Principal::new(find(api, name).await?, String::new());
+    Ok(Actor { admin: Some(admin.name.clone()), ..Actor::new(space, "admin".to_owned()) })
 }
 
 async fn shown(api: &AdminApi, space: UserRecord) -> Result<Space> {

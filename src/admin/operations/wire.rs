@@ -5,13 +5,18 @@ use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::account::iam::KeyRights;
 use serde::de::DeserializeOwned;
 
+use crate::audit::Audited;
 use crate::error::{AdminError, Result};
 use crate::message::{Key, User};
 use onggi_services::accounts::identity::KeyEntry;
 
-/// Parses a request body. axum's `Json` is not used, because its errors are plain text.
-pub fn parse<T: DeserializeOwned>(body: &Bytes) -> Result<T> {
-    serde_json::from_slice(body).map_err(|error| AdminError::invalid(format!("the request body is invalid: {error}")))
+/// Parses a request body, and tells the audit log what it asks for. axum's `Json` is not used, because its errors are
+/// plain text.
+pub fn parse<T: DeserializeOwned + Audited>(body: &Bytes) -> Result<T> {
+    let message: T = serde_json::from_slice(body)
+        .map_err(|error| AdminError::invalid(format!("the request body is invalid: {error}")))?;
+    message.add_details();
+    Ok(message)
 }
 
 pub fn user(record: UserRecord) -> User {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use parking_lot::Mutex;
+use serde_json::{Map, Value};
 use tokio::task_local;
 
 use crate::observability::export;
@@ -29,12 +30,16 @@ pub struct Note {
     pub access_key: Option<String>,
     /// The error code for programs.
     pub error_code: Option<Cow<'static, str>>,
+    /// The name of the operation, if it is in the body.
+    pub operation: Option<&'static str>,
     /// It waits for a change, so it is not slow.
     pub waits: bool,
     /// The next ones are only noted for an audit log or traces.
     pub request_id: Option<String>,
     /// What the request names: buckets, objects, files.
     pub objects: Vec<String>,
+    /// What an administrative request asks for, or has made.
+    pub details: Map<String, Value>,
     pub has_proposed: bool,
     pub steps: Vec<(&'static str, Instant, Instant)>,
 }
@@ -71,6 +76,30 @@ pub fn concerns(object: impl FnOnce() -> String) {
             }
         });
     }
+}
+
+/// Adds to the `details` of the request's entry in the audit log. The value must hold no secret.
+pub fn add_detail(name: &str, value: impl Into<Value>) {
+    if export::audit().is_some() {
+        write(|note| drop(note.details.insert(name.to_owned(), value.into())));
+    }
+}
+
+/// Like `add_detail`, for a list.
+pub fn append_detail(name: &str, value: Value) {
+    if export::audit().is_some() {
+        write(|note| {
+            if let Value::Array(list) = note.details.entry(name).or_insert(Value::Array(Vec::new()))
+                && list.len() < OBJECTS_MAX
+            {
+                list.push(value);
+            }
+        });
+    }
+}
+
+pub fn set_operation(name: &'static str) {
+    write(|note| note.operation = Some(name));
 }
 
 pub fn waits() {

@@ -1,7 +1,7 @@
 //! Audit log: who did what, as one JSON object for each request that changes something or is refused, and for each event
 //! with the target `onggi::audit` (docs/operate/monitor.md).
 //! Does not own: how entries get to the file or the webhook (`export`).
-//! Invariant: entries have no bodies, queries or secrets.
+//! Invariant: entries have no secrets. Of a body, they have only the details that its API has chosen.
 
 use std::fmt::Debug;
 use std::time::SystemTime;
@@ -33,13 +33,17 @@ impl Audit {
     /// `may_write`: by its method, a request of S3.
     pub fn request(&self, status: u16, may_write: bool, note: &Note, finished: impl FnOnce() -> Finished) {
         let is_refused = status == 403 || status == 401 && note.access_key.is_some();
-        if !(self.has_reads || may_write || note.has_proposed || is_refused) {
+        let has_details = !note.details.is_empty();
+        if !(self.has_reads || may_write || note.has_proposed || has_details || is_refused) {
             return;
         }
         if let Ok(Value::Object(mut fields)) = serde_json::to_value(finished()) {
             fields.remove("time_ms");
             fields.insert("event".into(), json!("request"));
             fields.insert("objects".into(), json!(note.objects));
+            if has_details {
+                fields.insert("details".into(), json!(note.details));
+            }
             self.write(fields);
         }
     }

@@ -10,6 +10,7 @@ use sessions::ROLE_SECONDS;
 pub use sessions::SESSION_SECONDS;
 
 use http::StatusCode;
+use onggi_base::observability::access;
 use onggi_base::text::straightened;
 use onggi_cluster::metadata::account::iam::{
     BUILT_IN_POLICY, GROUP, IamChange, IamKind, IamPolicy, IamUpdate, KeyRights, MANAGED_POLICY, ROLE, built_in_policy,
@@ -180,7 +181,16 @@ pub struct Call {
     form: Query,
 }
 
+/// Parameters whose values stay out of the audit log.
+const SECRET_PARAMETERS: [&str; 3] = ["ExternalId", "LDAPPassword", "WebIdentityToken"];
+
 impl Call {
+    /// Returns the name of the call in a form, if there is such a call.
+    pub fn action_in(form: &Query) -> Option<&'static str> {
+        let action = form.get("Action")?;
+        CALLS.iter().map(|(name, ..)| *name).find(|name| *name == action)
+    }
+
     pub fn parse(form: Query) -> Result<Self> {
         let action = form.get("Action").ok_or_else(|| Fault::invalid("The form has no Action"))?;
         let Some((action, service, parameters)) = CALLS.iter().copied().find(|(name, ..)| *name == action) else {
@@ -214,6 +224,7 @@ impl Call {
     /// Runs a signed call of STS.
     pub async fn run_of_sts(&self, services: &Services, sender: &RequestSender) -> Result<Content> {
         let caller = sender.principal.as_ref().ok_or_else(|| Fault::denied("Calls of STS must be signed"))?;
+        self.add_audit_details();
         match self.action {
             "GetSessionToken" => self.session(services, caller),
             "GetFederationToken" => self.federate(services, sender, caller).await,
@@ -224,6 +235,7 @@ impl Call {
 
     /// Runs a call of IAM.
     pub async fn run(&self, services: &Services, caller: &Principal) -> Result<Option<Content>> {
+        self.add_audit_details();
         let asks_for_itself =
             self.action == "GetUser" && self.form.get("UserName").is_none() && caller.federated_user().is_none();
         if caller.limits.is_some() && !asks_for_itself {
@@ -439,6 +451,15 @@ impl Call {
         match keys.len() == values.len() && keys.len() <= BUCKET_TAGS && keys.iter().all(is_valid) {
             true => Ok(keys.into_iter().zip(values).collect()),
             false => Err(Fault::invalid("There can be 50 tags, and each needs a key of its own and a value")),
+        }
+    }
+
+    /// Only for authenticated calls, so that strangers cannot fill the log with their forms.
+    fn add_audit_details(&self) {
+        for (name, value) in self.form.iter() {
+            if !value.is_empty() && name != "Version" && !SECRET_PARAMETERS.contains(&name) {
+                access::add_detail(name, value);
+            }
         }
     }
 

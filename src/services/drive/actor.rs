@@ -28,6 +28,8 @@ pub struct Actor {
     pub member: Option<Member>,
     /// A member of a team space who acts as its owner, and is the author. `member` is then `None`.
     pub deputy: Option<Box<Member>>,
+    /// The name of an admin who acts as the owner of a team space. Only the audit log shows it.
+    pub admin: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,14 +62,14 @@ pub enum Renaming {
 impl Actor {
     /// Returns a user who acts in their own tree.
     pub fn new(principal: Principal, device: String) -> Self {
-        Self { principal, device, member: None, deputy: None }
+        Self { principal, device, member: None, deputy: None, admin: None }
     }
 
     /// Returns a member who acts in the tree of `owner`. The device gets the member's name, because a device of the
     /// owner may have the same name.
     pub fn of_member(owner: Principal, member: Member, device: &str) -> Self {
         let device = if device.is_empty() { member.name.clone() } else { format!("{}'s {device}", member.name) };
-        Self { principal: owner, device, member: Some(member), deputy: None }
+        Self { principal: owner, device, member: Some(member), deputy: None, admin: None }
     }
 
     /// Returns the user who acts, in their own tree or another one.

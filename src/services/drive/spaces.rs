@@ -43,8 +43,8 @@ pub(crate) async fn role_in(
 impl DriveService {
     /// Lets a member of a space act as its owner, if they have at least this role. An owner stays as they are.
     pub async fn as_owner(&self, actor: Actor, least: MemberRole) -> Result<Actor> {
-        let Actor { principal, device, member, deputy } = actor;
-        let Some(member) = member else { return Ok(Actor { principal, device, member: None, deputy }) };
+        let Actor { principal, device, member, deputy, admin } = actor;
+        let Some(member) = member else { return Ok(Actor { principal, device, member: None, deputy, admin }) };
         let user = member.user;
         self.check_role(&principal, user, least).await?;
         let (drive, owner) = (self.clone(), principal.clone());
@@ -52,7 +52,7 @@ impl DriveService {
             let (drive, owner) = (drive.clone(), owner.clone());
             async move { drive.check_role(&owner, user, least).await }
         });
-        Ok(Actor { principal, device, member: None, deputy: Some(Box::new(member)) })
+        Ok(Actor { principal, device, member: None, deputy: Some(Box::new(member)), admin })
     }
 
     pub(super) async fn check_role(&self, owner: &Principal, user: UserId, least: MemberRole) -> Result<()> {

@@ -128,7 +128,7 @@ impl TransferService {
             changed_ms: now_ms,
         };
         self.commit(TransferChange::Create(job.clone())).await?;
-        audit(giver, "give a folder", &job);
+        self.audit(Some(giver), "give a folder", &job).await;
         Ok(self.shown(job).await?)
     }
 
@@ -233,7 +233,7 @@ impl TransferService {
         state: TransferState,
     ) -> Result<Transfer> {
         let job = self.replace(TransferRecord { state, ..job }).await?;
-        audit(who, action, &job);
+        self.audit(Some(who), action, &job).await;
         self.shown(job).await
     }
 
@@ -284,9 +284,28 @@ impl TransferService {
         let found = found.await.ok().flatten().flatten()?;
         found.folder.folder().map(|folder| folder.totals)
     }
-}
 
-fn audit(who: &Principal, action: &'static str, job: &TransferRecord) {
-    let (from, to, folder) = (job.from.0, job.to.0, job.folder.0);
-    tracing::info!(target: "onggi::audit", user = %who.name, action, from, to, folder, "transfer");
+    /// `who` is `None` for the job. The entry is written even if the names cannot be read.
+    async fn audit(&self, who: Option<&Principal>, action: &'static str, job: &TransferRecord) {
+        let owners = self.owners(job).await.unwrap_or_default();
+        let name_of = |user: UserId| owners.get(&user).map(|owner| owner.name.as_str());
+        let outcome = match job.state {
+            TransferState::Ended(end) => Some(tracing::field::debug(end)),
+            _ => None,
+        };
+        tracing::info!(
+            target: "onggi::audit",
+            user = who.map(|who| who.name.as_str()),
+            action,
+            transfer = job.id,
+            from = job.from.0,
+            from_name = name_of(job.from),
+            to = job.to.0,
+            to_name = name_of(job.to),
+            folder = job.folder.0,
+            folder_name = job.name.name.as_str(),
+            outcome,
+            "transfer"
+        );
+    }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use onggi_base::observability::access;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::{self, TokenHash};
 use onggi_cluster::metadata::mail::query::{self, Recipient};
@@ -157,6 +158,7 @@ impl MailService {
             audit(&own.user.name, from, "remove the mail address");
             return Ok(());
         };
+        access::add_detail("address", address.text());
         self.mail_link(&own, MailKind::Address, address.text()).await.map_err(of_refusal)
     }
 
@@ -178,7 +180,8 @@ impl MailService {
 
     /// Sets the password, or confirms the address, for which `password` is not needed.
     pub async fn use_link(&self, token: &Secret, password: Secret, from: IpAddr) -> Result<()> {
-        let OpenedMailLink { kind, name, user, .. } = self.open_link(token, from).await?;
+        let OpenedMailLink { kind, name, user, address } = self.open_link(token, from).await?;
+        access::add_detail("address", address);
         let (password, action) = match kind {
             MailKind::Address => (None, "confirm the mail address"),
             _ => {

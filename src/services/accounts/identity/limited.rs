@@ -1,6 +1,7 @@
 //! Limited access keys, and the IAM users that may have them (docs/accounts.md).
 //! Owns: looking them up, and what is checked before they are stored. Does not own: what they may do (`key_limits`).
 
+use onggi_base::observability::access;
 use onggi_base::text::straightened;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::iam::{
@@ -13,6 +14,7 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::view::MetadataView;
 use onggi_storage_engine::format::Level;
+use serde_json::json;
 
 use crate::access::key_limits::{KeyLimits, Reach};
 use crate::access::policy::Policy;
@@ -181,6 +183,7 @@ impl IdentityService {
     ) -> Result<()> {
         let key = self.sealed(user, pair, description)?;
         self.check_rights(rights.as_ref()).await?;
+        add_audit_details(&pair.access_key, rights.as_ref(), expires_ms);
         let maker = admin.filter(|admin| admin.user != user && self.metadata.level() >= Level(3));
         let change = match (maker, rights) {
             (Some(maker), rights) => {
@@ -378,4 +381,15 @@ impl IdentityService {
         }
         Ok(identity)
     }
+}
+
+/// Tells the audit log the id and the limits of a new key, whichever API makes it.
+fn add_audit_details(access_key: &str, rights: Option<&KeyRights>, expires_ms: Option<u64>) {
+    let key = json!({
+        "access_key": access_key,
+        "policy": rights.and_then(KeyRights::policy),
+        "iam_user": rights.and_then(KeyRights::iam_user),
+        "expires_ms": expires_ms,
+    });
+    access::append_detail("new_keys", key);
 }

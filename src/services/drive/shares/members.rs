@@ -263,7 +263,9 @@ fn through(actor: Actor, team: Option<UserId>, role: MemberRole) -> Actor {
 }
 
 pub(super) fn audit(actor: &Actor, action: &'static str, other: &str, folder: EntryId, role: Option<MemberRole>) {
-    let (user, space) = (actor.user_name(), actor.deputy.as_ref().map(|_| actor.principal.name.as_str()));
+    let user = actor.admin.as_deref().unwrap_or(actor.user_name());
+    let acts_as_space = actor.admin.is_some() || actor.deputy.is_some();
+    let space = acts_as_space.then_some(actor.principal.name.as_str());
     let role = role.map(tracing::field::debug);
     tracing::info!(target: "onggi::audit", %user, space, action, other, folder = folder.0, role, "shared folder");
 }

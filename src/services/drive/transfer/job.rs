@@ -162,6 +162,9 @@ impl TransferService {
 
     async fn set_state(&self, job: &mut TransferRecord, state: TransferState) -> Result<()> {
         *job = self.replace(TransferRecord { state, ..job.clone() }).await?;
+        if matches!(state, TransferState::Ended(_)) {
+            self.audit(None, "end a transfer", job).await;
+        }
         Ok(())
     }
 
