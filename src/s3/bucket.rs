@@ -5,6 +5,7 @@ pub mod access;
 pub mod acl;
 pub mod cors;
 pub mod encryption;
+pub mod fixed;
 pub mod lifecycle;
 pub mod logging;
 pub mod notification;
@@ -315,13 +316,6 @@ fn entry<'a>(options: &'a S3Options, bucket: &'a BucketRecord) -> BucketEntry<'a
 pub async fn get_bucket_location(services: &Services, request: Request) -> Result<Reply> {
     let bucket = services.buckets.get(&request.principal, request.bucket()?).await?;
     Ok(reply::xml(location(&bucket.location)))
-}
-
-// GetBucketRequestPayment. The payer is always the owner of the bucket.
-
-pub async fn get_bucket_request_payment(services: &Services, request: Request) -> Result<Reply> {
-    services.buckets.get(&request.principal, request.bucket()?).await?;
-    Ok(reply::xml(XmlWriter::root("RequestPaymentConfiguration", |xml| xml.text("Payer", "BucketOwner"))))
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! Buckets: creation and deletion, names, listings, locations, and settings that Onggi does not have.
 
 use aws_sdk_s3::types::{
-    BucketLocationConstraint, CreateBucketConfiguration, Event, NotificationConfiguration, ObjectOwnership, Payer,
-    QueueConfiguration, Tag,
+    AccelerateConfiguration, BucketAccelerateStatus, BucketLocationConstraint, CreateBucketConfiguration, Event,
+    NotificationConfiguration, ObjectOwnership, Payer, QueueConfiguration, RequestPaymentConfiguration, Tag,
 };
 
 use crate::support::{client, code, enable_versioning, other_client, status, test_bucket, unique};
@@ -131,6 +131,20 @@ async fn settings_that_cannot_be_made_are_not_there() {
     let to_nobody = NotificationConfiguration::builder().queue_configurations(to_nobody.build().unwrap()).build();
     let refused = client.put_bucket_notification_configuration().bucket(&bucket).notification_configuration(to_nobody);
     assert_eq!(code(&refused.send().await), "InvalidArgument", "there is no target with this name");
+    let accelerate = |bucket: &str, status| {
+        let configuration = AccelerateConfiguration::builder().status(status).build();
+        client.put_bucket_accelerate_configuration().bucket(bucket).accelerate_configuration(configuration).send()
+    };
+    accelerate(&bucket, BucketAccelerateStatus::Suspended).await.unwrap();
+    assert_eq!(code(&accelerate(&bucket, BucketAccelerateStatus::Enabled).await), "NotImplemented");
+    assert_eq!(code(&accelerate(&unique("none"), BucketAccelerateStatus::Suspended).await), "NoSuchBucket");
+    let set_payer = |payer| {
+        let configuration = RequestPaymentConfiguration::builder().payer(payer).build().unwrap();
+        client.put_bucket_request_payment().bucket(&bucket).request_payment_configuration(configuration).send()
+    };
+    set_payer(Payer::BucketOwner).await.unwrap();
+    assert_eq!(code(&set_payer(Payer::Requester).await), "NotImplemented");
+    assert_eq!(code(&set_payer(Payer::from("Nobody")).await), "MalformedXML");
     assert!(client.get_bucket_accelerate_configuration().bucket(&bucket).send().await.unwrap().status().is_none());
     let payer = client.get_bucket_request_payment().bucket(&bucket).send().await.unwrap();
     assert_eq!(payer.payer(), Some(&Payer::BucketOwner));

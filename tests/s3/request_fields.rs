@@ -11,8 +11,10 @@ use onggi_s3::router::Operation;
 use onggi_s3::router::operation::Support;
 
 use crate::signatures::World;
+use crate::signatures::routes::Fixture;
 use crate::signatures::signer::Proof;
 use crate::signatures::wire::{Answer, Connection, Wire};
+use crate::support::client_with;
 
 /// Headers of the table that have a wanted treatment in this operation. The first row of a header counts.
 fn headers_with(operation: Operation, is_wanted: fn(&Treatment) -> bool) -> Vec<String> {
@@ -129,5 +131,40 @@ async fn a_header_without_effect_changes_the_status_of_no_read() {
         }
     }
     assert!(changed.is_empty(), "{}", changed.join("\n"));
+    assert!(sent > 600, "{sent}");
+}
+
+/// A write cannot be repeated like a read, so it gets all such headers at once.
+#[tokio::test(flavor = "multi_thread")]
+async fn headers_without_effect_make_no_write_fail() {
+    let mut world = World::new().await;
+    let client = client_with(&world.server.endpoint(), &world.server.access_key, &world.server.secret);
+    let mut connection = Connection::new(world.server.address);
+    let mut sent = 0;
+    let mut failed = Vec::new();
+    for row in Operation::TABLE.iter().filter(|row| row.support == Support::Enforced) {
+        let names = headers_with(row.operation, |treatment| matches!(treatment, Treatment::Harmless(_)));
+        let mut send = async |world: &World| {
+            let mut request = world.fixture.request(row, &world.host)?;
+            if request.method == "GET" || request.method == "HEAD" {
+                return None;
+            }
+            for name in &names {
+                request.set_header(name, "other");
+            }
+            Some(connection.send(&world.signer.sign(&request, Proof::Header).0).await)
+        };
+        let Some(mut answer) = send(&world).await else { continue };
+        if !(200..300).contains(&answer.status) {
+            // An earlier request may have changed what this one needs.
+            world.fixture = Fixture::prepare(&client).await;
+            answer = send(&world).await.unwrap();
+        }
+        sent += names.len();
+        if !(200..300).contains(&answer.status) {
+            failed.push(format!("{}: {answer:?}", row.operation.name()));
+        }
+    }
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
     assert!(sent > 600, "{sent}");
 }

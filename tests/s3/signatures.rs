@@ -7,7 +7,7 @@ mod denied;
 mod forms;
 mod limited;
 mod open_to_all;
-mod routes;
+pub mod routes;
 pub mod signer;
 pub mod wire;
 

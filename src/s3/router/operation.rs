@@ -10,7 +10,8 @@ use onggi_services::Services;
 use onggi_services::access::policy::Action;
 
 use crate::bucket::{
-    self, access, acl, cors, encryption, lifecycle, logging, notification, replication, tagging, versioning, website,
+    self, access, acl, cors, encryption, fixed, lifecycle, logging, notification, replication, tagging, versioning,
+    website,
 };
 use crate::error::{Result, S3Error};
 use crate::object::{self, attributes, copy, delete, list, list_uploads, list_versions, multipart, read, write};
@@ -213,7 +214,9 @@ operations! {
     PutBucketAcl Put Bucket Query("acl")
         => acl::put_bucket_acl, policy [PutBucketAcl], document acl::DOCUMENT;
     GetBucketRequestPayment Get Bucket Query("requestPayment")
-        => bucket::get_bucket_request_payment, policy [GetBucketRequestPayment];
+        => fixed::get_bucket_request_payment, policy [GetBucketRequestPayment];
+    PutBucketRequestPayment Put Bucket Query("requestPayment")
+        => fixed::put_bucket_request_payment, policy [PutBucketRequestPayment], document fixed::PAYMENT_DOCUMENT;
 
     // Objects.
     GetObject Get Object Plain => read::get_object, policy [GetObject] [GetObjectVersion];
@@ -257,16 +260,17 @@ operations! {
     // Browsers send this before the actual request (Fetch standard, "CORS-preflight request").
     Preflight Options Object Plain, Enforced;
 
-    // A setting that is not supported. Reading behaves as if it was never made, and changing it is refused.
+    // A setting that is not supported. Reading behaves as if it was never made, and it can only be turned off.
     GetBucketAccelerateConfiguration Get Bucket Query("accelerate"), AlwaysEmpty("AccelerateConfiguration"), policy [GetAccelerateConfiguration];
-    PutBucketAccelerateConfiguration Put Bucket Query("accelerate"), NotImplemented;
+    PutBucketAccelerateConfiguration Put Bucket Query("accelerate")
+        => fixed::put_bucket_accelerate_configuration,
+        policy [PutAccelerateConfiguration], document fixed::ACCELERATE_DOCUMENT;
 
     // Not implemented: buckets.
     GetBucketAbac Get Bucket Query("abac"), NotImplemented;
     PutBucketAbac Put Bucket Query("abac"), NotImplemented;
     GetBucketDefaultStorageClass Get Bucket Query("default-storage-class"), NotImplemented;
     PutBucketDefaultStorageClass Put Bucket Query("default-storage-class"), NotImplemented;
-    PutBucketRequestPayment Put Bucket Query("requestPayment"), NotImplemented;
     GetBucketAnalyticsConfiguration Get Bucket QueryWith("analytics", "id"), NotImplemented;
     ListBucketAnalyticsConfigurations Get Bucket Query("analytics"), NotImplemented;
     PutBucketAnalyticsConfiguration Put Bucket Query("analytics"), NotImplemented;

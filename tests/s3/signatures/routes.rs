@@ -207,6 +207,12 @@ fn body(operation: Operation) -> Vec<u8> {
             let index = "<IndexDocument><Suffix>i.html</Suffix></IndexDocument>";
             format!("<WebsiteConfiguration>{index}</WebsiteConfiguration>")
         }
+        Operation::PutBucketAccelerateConfiguration => {
+            "<AccelerateConfiguration><Status>Suspended</Status></AccelerateConfiguration>".to_owned()
+        }
+        Operation::PutBucketRequestPayment => {
+            "<RequestPaymentConfiguration><Payer>BucketOwner</Payer></RequestPaymentConfiguration>".to_owned()
+        }
         Operation::PutPublicAccessBlock => "<PublicAccessBlockConfiguration/>".to_owned(),
         Operation::PutBucketEncryption => {
             let default = "<SSEAlgorithm>AES256</SSEAlgorithm>";

@@ -137,6 +137,7 @@ actions! {
     GetEncryptionConfiguration Bucket level 2, reserved;
     GetLifecycleConfiguration Bucket level 2, reserved;
     GetReplicationConfiguration Bucket level 2, reserved;
+    PutAccelerateConfiguration Bucket level 4, reserved;
     PutBucketCORS Bucket level 2, reserved;
     PutBucketLogging Bucket level 2, reserved;
     PutBucketNotification Bucket level 2, reserved;
@@ -144,6 +145,7 @@ actions! {
     PutBucketOwnershipControls Bucket level 2, reserved;
     PutBucketPolicy Bucket level 2, reserved;
     PutBucketPublicAccessBlock Bucket level 2, reserved;
+    PutBucketRequestPayment Bucket level 4, reserved;
     PutBucketTagging Bucket level 2, reserved;
     PutBucketVersioning Bucket level 2, reserved;
     PutBucketWebsite Bucket level 2, reserved;
@@ -156,6 +158,11 @@ impl Action {
     /// Returns whether the action writes, renames or deletes an object, and not only changes its details.
     pub fn changes_object(self) -> bool {
         matches!(self, Self::PutObject | Self::RenameObject | Self::DeleteObject | Self::DeleteObjectVersion)
+    }
+
+    /// Returns whether policies could name the action in any statement before a request needed it.
+    pub(super) fn was_unused(self) -> bool {
+        matches!(self, Self::PutAccelerateConfiguration | Self::PutBucketRequestPayment)
     }
 
     fn service(self) -> &'static str {
@@ -184,8 +191,8 @@ impl Action {
 const UNUSED: &str = "CreateBucketMetadataTableConfiguration DeleteBucketMetadataTableConfiguration \
     GetAnalyticsConfiguration GetBucketAbac GetBucketMetadataTableConfiguration GetIntelligentTieringConfiguration \
     GetInventoryConfiguration GetMetricsConfiguration GetObjectTorrent GetObjectVersionTorrent InitiateReplication \
-    ObjectOwnerOverrideToBucketOwner PauseReplication PutAccelerateConfiguration \
-    PutAnalyticsConfiguration PutBucketAbac PutBucketRequestPayment PutIntelligentTieringConfiguration \
+    ObjectOwnerOverrideToBucketOwner PauseReplication PutAnalyticsConfiguration PutBucketAbac \
+    PutIntelligentTieringConfiguration \
     PutInventoryConfiguration PutMetricsConfiguration RestoreObject UpdateObjectEncryption";
 
 /// Returns whether the pattern names an action of Amazon S3 that no request needs here.

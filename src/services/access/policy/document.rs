@@ -249,7 +249,9 @@ fn parse_actions(
     let mut actions: Vec<Action> = Vec::new();
     for pattern in patterns {
         let named = named_by(pattern, context)?;
-        if named.is_empty() {
+        // Stored policies may name these for anybody and for any resource, and have to stay valid.
+        if named.iter().all(|action| action.was_unused()) {
+            actions.extend(named.into_iter().filter(|action| is_except || (applies(action) && is_given(action))));
             continue;
         }
         let is_name = !pattern.contains(['*', '?']);

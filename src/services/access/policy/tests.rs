@@ -66,6 +66,17 @@ fn check(document: &Value, asks: &[Access], expected: &Expect) {
 }
 
 #[test]
+fn a_stored_policy_stays_valid_when_a_request_comes_to_need_one_of_its_actions() {
+    for action in ["s3:PutBucketRequestPayment", "s3:PutAccelerate*"] {
+        for resource in ["arn:aws:s3:::jars", "arn:aws:s3:::jars/*"] {
+            let document = one(&json!({"Action": action, "Resource": resource})).to_string();
+            let policy = Policy::parse_stored(&document, &bucket(), Level(3)).unwrap();
+            assert!(!policy.may_allow(None, &[], Action::ALL), "{document}");
+        }
+    }
+}
+
+#[test]
 fn everybody_reads_what_is_published_and_nothing_else() {
     check(
         &one(&json!({"Resource": ["arn:aws:s3:::jars/public/*", "arn:aws:s3:::jars/v?.txt"]})),
