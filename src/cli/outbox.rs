@@ -13,6 +13,8 @@ use onggi_client::https::AdminClient;
 use onggi_client::output;
 use onggi_client::progress::{self, Line};
 
+use crate::cli::region::print_accounts_problems;
+
 pub async fn print_status(client: &AdminClient, json: bool) -> Result<()> {
     let outboxes: Outboxes = client.get("/outboxes").await?;
     if json {
@@ -30,8 +32,25 @@ pub async fn print_status(client: &AdminClient, json: bool) -> Result<()> {
         let letters = letters.map(|letter| vec![letter.key.clone(), letter.version_id.clone(), letter.reason.clone()]);
         print!("{}", output::table(&["KEY", "VERSION", "REASON"], &letters.collect::<Vec<_>>()));
     }
+    outboxes.outboxes.iter().for_each(print_advice);
     print_drives(&outboxes.drives);
+    for problems in &outboxes.accounts {
+        print_accounts_problems(&problems.region, &problems.accounts);
+    }
     Ok(())
+}
+
+fn print_advice(outbox: &Outbox) {
+    if !outbox.policy_problem.is_empty() {
+        println!("\n{} → {}: {}", outbox.bucket, place(outbox), outbox.policy_problem);
+    }
+    if outbox.resync.as_ref().is_some_and(|resync| resync.is_repair) {
+        println!(
+            "\n{} → {}: the destination was deleted or rolled back, and is filled again. To give it up, delete the rule first",
+            outbox.bucket,
+            place(outbox)
+        );
+    }
 }
 
 fn print_drives(drives: &RegionDrives) {
@@ -40,6 +59,7 @@ fn print_drives(drives: &RegionDrives) {
     }
     let row = |drive: &RegionDrive| {
         let state = match drive.problems.len() {
+            _ if !drive.refusal.is_empty() => drive.refusal.clone(),
             0 => "syncing".into(),
             problems => format!("{} cannot be replicated", counted(problems, "entry", "entries")),
         };
@@ -65,6 +85,7 @@ fn row(outbox: &Outbox) -> Vec<String> {
             format!("sending {}", progress::bar(most.saturating_sub(outbox.versions_behind), most))
         }
         None if outbox.dead_letters > 0 => "versions have failed".into(),
+        None if !outbox.policy_problem.is_empty() => "sent, but not the policy".into(),
         None if !outbox.unverified.is_empty() => format!("sent, not verified: {}", outbox.unverified),
         None => "in sync".into(),
     };

@@ -193,7 +193,9 @@ fn print_regions(regions: Vec<Region>, json: bool) -> Result<()> {
             println!("\n{}: {problem}", region.name);
         }
     }
-    regions.iter().for_each(print_accounts_problems);
+    for region in &regions {
+        print_accounts_problems(&region.name, &region.accounts);
+    }
     Ok(())
 }
 
@@ -209,16 +211,21 @@ fn accounts(region: &Region) -> &'static str {
     }
 }
 
-fn print_accounts_problems(region: &Region) {
-    let Accounts { problem, left_out, left_out_count, .. } = &region.accounts;
+pub fn print_accounts_problems(region: &str, accounts: &Accounts) {
+    let Accounts { problem, left_out, left_out_count, .. } = accounts;
     if let Some(problem) = problem {
-        println!("\n{}: accounts: {problem}", region.name);
+        println!("\n{region}: accounts: {problem}");
     }
     if *left_out_count > 0 {
-        println!(
-            "\n{}: {left_out_count} accounts, or some of their access keys, could not be replicated:",
-            region.name
-        );
+        println!("\n{region}: {left_out_count} accounts, or some of their access keys, could not be replicated:");
         left_out.iter().for_each(|LeftOut { user, reason }| println!("  {user}: {reason}"));
+        println!(
+            "A name or a key that is taken in {region} stays with its owner there, and changes made here do not reach it. \
+             Delete that user, space or key in {region}, and replication continues by itself."
+        );
+        println!(
+            "If this cluster was restored to replace the original, run `onggi admin region remove` for the original in \
+             {region}, and connect this cluster under the original's name."
+        );
     }
 }

@@ -10,7 +10,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use http::Request;
-use http::header::CONTENT_TYPE;
 use http_body_util::{BodyExt, Limited, StreamBody};
 use hyper::body::Frame;
 use hyper_util::client::legacy::Client;
@@ -111,7 +110,7 @@ impl Route {
         });
         let body = Limited::new(body, RegionMethod::HEAD_BYTES_MAX).collect().await;
         let body = body.map_err(|cause| Error::caused_by(ErrorKind::OutcomeUnknown, "cannot read the response", cause));
-        wire::answer(head.status, head.headers.get(CONTENT_TYPE), body?.to_bytes())
+        wire::answer(head.status, &head.headers, body?.to_bytes())
     }
 }
 

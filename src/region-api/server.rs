@@ -10,7 +10,7 @@ use axum::body::Body;
 use futures::stream;
 use http::{Method, Request, Response};
 use onggi_cluster::{Error, ErrorKind, Result};
-use onggi_regions::{RegionAnswers, RegionCaller, RegionMethod, RegionTls};
+use onggi_regions::{RegionAnswers, RegionCaller, RegionFault, RegionMethod, RegionTls};
 use rustls::ServerConfig;
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, TryAcquireError};
@@ -74,7 +74,7 @@ impl RegionApi {
         let _permit = self.room.try_acquire().map_err(overloaded)?;
         let (parts, body) = request.into_parts();
         let name = parts.uri.path().strip_prefix(wire::PATH_PREFIX).filter(|_| parts.method == Method::POST);
-        let name = name.ok_or_else(|| unavailable("this release has no such call"))?;
+        let name = name.ok_or_else(unknown_method)?;
         match caller {
             RegionCaller::Invited(token) if name == wire::INTRODUCE => {
                 let (head, _) = wire::read(body).await?;
@@ -88,7 +88,7 @@ impl RegionApi {
                 if name == wire::CHECK {
                     return Ok(Body::empty());
                 }
-                let method = RegionMethod::parse(name).ok_or_else(|| unavailable("this release has no such call"))?;
+                let method = RegionMethod::parse(name).ok_or_else(unknown_method)?;
                 if record.paused && method.is_of_drives() {
                     return Err(unavailable("this cluster has paused the calling region, so drives are not synced"));
                 }
@@ -122,6 +122,10 @@ impl HandshakeState {
 
 fn overloaded(_: TryAcquireError) -> Error {
     Error::new(ErrorKind::Overloaded, "too many concurrent calls from other regions")
+}
+
+fn unknown_method() -> Error {
+    RegionFault::UnknownMethod.into_error("this release has no such call")
 }
 
 fn unavailable(why: &str) -> Error {

@@ -5,6 +5,7 @@
 //! POST /region/v1/METHOD      body = length of the head u32 ‖ head ‖ object data up to the end
 //! 200                         body = the result
 //! any other status            body = `RegionFailure` if the content type says so, else the text of a proxy
+//!                             header `onggi-fault` = the code of its `RegionFault`, if it has one
 //! ```
 
 use std::io;
@@ -13,9 +14,9 @@ use axum::body::Body;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::{Stream, StreamExt, TryStreamExt};
 use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Response, StatusCode};
+use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use onggi_cluster::{ContentStream, Error, ErrorKind, Result};
-use onggi_regions::{RegionFailure, RegionMethod};
+use onggi_regions::{RegionFailure, RegionFault, RegionMethod};
 use onggi_storage_engine::format::Record;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -25,6 +26,7 @@ pub const INTRODUCE: &str = "introduce";
 /// The call that only checks whether the caller is accepted.
 pub const CHECK: &str = "check";
 const FAILURE_TYPE: HeaderValue = HeaderValue::from_static("application/vnd.onggi.region-failure");
+const FAULT_HEADER: &str = "onggi-fault";
 const LENGTH_BYTES: usize = 4;
 /// In TLS 1.3, the client considers itself connected before the server has checked its certificate. The server sends
 /// this greeting once it has accepted the client, and calls are sent only after it. An error before the greeting
@@ -96,14 +98,20 @@ pub fn response(answer: Result<Body>) -> Response<Body> {
         ErrorKind::OutcomeUnknown | ErrorKind::Corrupt | ErrorKind::Internal => StatusCode::INTERNAL_SERVER_ERROR,
     };
     response.headers_mut().insert(CONTENT_TYPE, FAILURE_TYPE);
+    if let Some(fault) = failure.fault {
+        response.headers_mut().insert(FAULT_HEADER, HeaderValue::from_static(fault.code()));
+    }
     response
 }
 
 /// Converts a response to the result of the call.
-pub fn answer(status: StatusCode, content_type: Option<&HeaderValue>, body: Bytes) -> Result<Bytes> {
+pub fn answer(status: StatusCode, headers: &HeaderMap, body: Bytes) -> Result<Bytes> {
     match status {
         StatusCode::OK => Ok(body),
-        _ if content_type == Some(&FAILURE_TYPE) => Err(RegionFailure::from_bytes(&body)?.into()),
+        _ if headers.get(CONTENT_TYPE) == Some(&FAILURE_TYPE) => {
+            let fault = headers.get(FAULT_HEADER).and_then(|code| RegionFault::from_code(code.to_str().ok()?));
+            Err(RegionFailure { fault, ..RegionFailure::from_bytes(&body)? }.into())
+        }
         // The gateway of the other region refused the request before it read the call.
         StatusCode::SERVICE_UNAVAILABLE => Err(Error::new(ErrorKind::Overloaded, "the region is busy")),
         other => Err(Error::new(ErrorKind::OutcomeUnknown, format!("the region responded with {other}"))),
@@ -153,9 +161,37 @@ mod tests {
         let response = response(Err(Error::new(ErrorKind::Full, "no space")));
         let (head, body) = response.into_parts();
         let body = axum::body::to_bytes(body, 100).await.unwrap();
-        let error = answer(head.status, head.headers.get(CONTENT_TYPE), body.clone()).unwrap_err();
+        let error = answer(head.status, &head.headers, body.clone()).unwrap_err();
         assert_eq!((error.kind(), error.to_string().as_str()), (ErrorKind::Full, "no space"));
         // The response of a proxy does not prove that the call had no effect.
-        assert_eq!(answer(StatusCode::BAD_GATEWAY, None, body).unwrap_err().kind(), ErrorKind::OutcomeUnknown);
+        assert_eq!(
+            answer(StatusCode::BAD_GATEWAY, &HeaderMap::new(), body).unwrap_err().kind(),
+            ErrorKind::OutcomeUnknown
+        );
+    }
+
+    async fn transmit(error: Error) -> Error {
+        let (head, body) = response(Err(error)).into_parts();
+        answer(head.status, &head.headers, axum::body::to_bytes(body, 100).await.unwrap()).unwrap_err()
+    }
+
+    #[tokio::test]
+    async fn a_fault_arrives_whatever_its_text_is() {
+        for fault in [RegionFault::UnknownMethod, RegionFault::StaleAccounts, RegionFault::PolicyReplaced] {
+            let error = transmit(fault.into_error("other words")).await;
+            assert_eq!((RegionFault::find(&error), error.to_string().as_str()), (Some(fault), "other words"));
+        }
+    }
+
+    #[tokio::test]
+    async fn the_faults_of_an_older_release_are_known_by_their_text() {
+        let stale = "the region has already sent newer data about its users";
+        for (kind, text, fault) in [
+            (ErrorKind::Unavailable, "this release has no such call", Some(RegionFault::UnknownMethod)),
+            (ErrorKind::Conflict, stale, Some(RegionFault::StaleAccounts)),
+            (ErrorKind::Unavailable, "the node is starting", None),
+        ] {
+            assert_eq!(RegionFault::find(&transmit(Error::new(kind, text)).await), fault, "{text}");
+        }
     }
 }

@@ -4,6 +4,8 @@ mod buckets;
 mod drives;
 mod mirror;
 mod pause;
+mod policies;
+mod restore;
 mod rollback;
 
 use std::sync::Arc;

@@ -4,6 +4,7 @@
 //! Invariant: a refused command changes no record. Time and random numbers come from the command alone.
 
 use bytes::Bytes;
+use onggi_storage_engine::format::Level;
 
 use crate::apply::request_ring::DecisionsRecord;
 use crate::bucket::{self, Versioning};
@@ -250,6 +251,7 @@ fn decide_system_change(draft: &mut Draft<'_>, change: &SystemChange) -> Decisio
         SystemChange::HearAccounts { from } => region::accounts::hear(draft, *from),
         SystemChange::MirrorUser(change) => region::accounts::mirror_user(draft, change),
         SystemChange::ForgetUser { from, number } => region::accounts::forget_user(draft, *from, *number),
+        SystemChange::IdentifyHome { home, founded_ms } => region::succession::identify_home(draft, home, *founded_ms),
     }
 }
 
@@ -423,7 +425,10 @@ fn owner_change(draft: &mut Draft<'_>, owner: OwnerKey, change: &OwnerChange) ->
         OwnerChange::ChangeMarks { bucket, change } => replication::apply::change_marks(draft, owner, *bucket, change),
         OwnerChange::SettleOutbox(settle) => replication::apply::settle(draft, owner, settle),
         OwnerChange::RefillOutbox { bucket, refill } => replication::apply::refill(draft, owner, *bucket, refill),
-        OwnerChange::MirrorBucket(change) => region::accounts::mirror_bucket(draft, owner, change),
+        OwnerChange::MirrorBucket(change) => region::accounts::mirror_bucket(draft, owner, change, Level::FIRST),
+        OwnerChange::MirrorBucketAtLevel { mirror, policy_level } => {
+            region::accounts::mirror_bucket(draft, owner, mirror, *policy_level)
+        }
         OwnerChange::SetLifecycle(set) => lifecycle::apply::set_rules(draft, owner, set),
         OwnerChange::ExpireVersions(expire) => lifecycle::apply::expire_versions(draft, owner, expire),
         OwnerChange::SetNotifications(set) => notification::apply::set_rules(draft, owner, set),

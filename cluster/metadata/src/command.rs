@@ -77,6 +77,7 @@ impl Change {
                 change,
                 SystemChange::DeleteUser { .. }
                     | SystemChange::ForgetUser { .. }
+                    | SystemChange::IdentifyHome { .. }
                     | SystemChange::ChangeTeam(TeamChange::DeleteTeam { .. })
                     | SystemChange::ChangeFactors(_)
                     | SystemChange::ChangeIamUser { .. }

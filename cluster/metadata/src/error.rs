@@ -50,6 +50,11 @@ impl Error {
         Self { kind, context: context.into(), source: Some(source.into()) }
     }
 
+    /// Creates an error whose text is that of its source.
+    pub fn from_source(kind: ErrorKind, source: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
+        Self::caused_by(kind, String::new(), source)
+    }
+
     pub fn kind(&self) -> ErrorKind {
         self.kind
     }
@@ -74,6 +79,7 @@ impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.context)?;
         match &self.source {
+            Some(source) if self.context.is_empty() => write!(f, "{source}"),
             Some(source) => write!(f, ": {source}"),
             None => Ok(()),
         }

@@ -1,5 +1,7 @@
 //! Changes decided by the group of an owner.
 
+use onggi_storage_engine::format::Level;
+
 use crate::account::{GrantRecord, RenewGrant, TouchGrant};
 use crate::acl::Acl;
 use crate::backup::RestoreOwner;
@@ -262,6 +264,10 @@ pub enum OwnerChange {
     #[tag(35)]
     #[effects(regions = Received, quota = Free)]
     MirrorBucket(MirrorBucket),
+    /// From level 4 on. Like `MirrorBucket`, for a policy that needs a newer level than the first.
+    #[tag(214)]
+    #[effects(regions = Received, quota = Free)]
+    MirrorBucketAtLevel { mirror: MirrorBucket, policy_level: Level },
 
     #[tag(37)]
     #[effects(regions = Sent, quota = Free)]

@@ -3,6 +3,7 @@
 pub(crate) mod accounts;
 pub(crate) mod apply;
 pub mod query;
+pub(crate) mod succession;
 
 use bytes::Bytes;
 
@@ -125,6 +126,18 @@ pub struct MirroredUserRecord {
 #[record("user home record")]
 pub struct UserHomeRecord {
     pub cluster: ClusterId,
+}
+
+/// The history of a cluster whose users were accepted here. It outlives the region, so that a cluster that is restored
+/// from its backup is recognized. From level 4 on.
+#[derive(Clone, Debug, PartialEq, Eq, Field, Record)]
+#[record("home lineage record")]
+pub struct HomeLineageRecord {
+    pub cluster: ClusterId,
+    /// The name that the cluster had here.
+    pub region: String,
+    /// When its root user was created. A restore keeps this time.
+    pub founded_ms: u64,
 }
 
 /// The settings of a bucket that follow, besides its versioning.

@@ -11,7 +11,7 @@ use crate::account::{AccessKeyRecord, SetPassword};
 use crate::backup::RestoreCluster;
 use crate::command::effects::Effects;
 use crate::field::Field;
-use crate::id::{BucketId, GroupId, HostId, NodeId, OwnerKey, RequestId, TokenId, UserId, VolumeId};
+use crate::id::{BucketId, ClusterId, GroupId, HostId, NodeId, OwnerKey, RequestId, TokenId, UserId, VolumeId};
 use crate::mail::MailChange;
 use crate::master_keys::MasterKeysRecord;
 use crate::membership::disk_kind::DiskKindRecord;
@@ -194,6 +194,11 @@ pub enum SystemChange {
     #[tag(49)]
     #[effects(regions = Received)]
     ForgetUser { from: HomeRevision, number: UserId },
+    /// Needs format level 4. Records the lineage of a region whose users are accepted here. If it was restored from the
+    /// backup of a removed region of the same name, it becomes the home of that region's users.
+    #[tag(214)]
+    #[effects(regions = Sent)]
+    IdentifyHome { home: ClusterId, founded_ms: u64 },
     /// Replaces a target of the same name.
     #[tag(60)]
     #[effects(regions = Local)]

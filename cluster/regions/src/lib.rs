@@ -4,11 +4,13 @@
 
 mod comparison;
 mod drive;
+mod fault;
 mod introduction;
 mod link;
 mod marks;
 mod message;
 mod mirror;
+mod policy;
 mod receiver;
 mod sender;
 mod tls;
@@ -16,12 +18,14 @@ mod verification;
 
 pub use comparison::{Compared, ComparisonPage, NamedVersion, RegionComparison};
 pub use drive::{DriveInRegion, DriveSyncJob, NameRules, drive_in_regions, followed};
+pub use fault::RegionFault;
 pub use introduction::{REGION_NAME_BYTES_MAX, check_region_name, region_name_of};
 pub use introduction::{REGION_URLS_MAX, check_new_region, host_port_of};
 pub use link::RegionFailure;
 pub use link::RegionMethod;
 pub use link::{LinkWithHome, RegionAnswers, RegionBody, RegionCall, RegionLink};
-pub use mirror::{MirrorSender, SentPolicy, TranslatePolicy};
+pub use mirror::{MirrorSender, SentPolicy, TranslatePolicy, TranslatedPolicy};
+pub use policy::{PolicyProblem, PolicyProblems};
 pub use receiver::RegionReceiver;
 pub use sender::{Lag, RegionSender};
 pub use tls::{RegionCaller, RegionTls};

@@ -12,6 +12,8 @@ use onggi_storage_engine::format::{Decoder, Encoder, Record};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+use crate::fault::RegionFault;
+
 macro_rules! region_methods {
     (
         of buckets and users { $($(#[$about:meta])* $method:ident $name:literal;)* }
@@ -104,6 +106,8 @@ pub struct RegionFailure {
     /// An unknown kind, of a newer release, is read as `OutcomeUnknown`.
     pub kind: ErrorKind,
     pub text: String,
+    /// Travels beside the record, because older releases refuse a record with more fields.
+    pub fault: Option<RegionFault>,
 }
 
 impl Record for RegionFailure {
@@ -115,7 +119,7 @@ impl Record for RegionFailure {
     }
 
     fn decode_fields(_version: u8, decoder: &mut Decoder<'_>) -> onggi_storage_engine::error::Result<Self> {
-        Ok(Self { kind: error_kind(decoder.u8()?), text: decoder.str()?.to_owned() })
+        Ok(Self { kind: error_kind(decoder.u8()?), text: decoder.str()?.to_owned(), fault: None })
     }
 }
 
@@ -128,13 +132,17 @@ impl From<&Error> for RegionFailure {
         };
         let mut text = error.to_string();
         text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
-        Self { kind, text }
+        Self { kind, text, fault: RegionFault::find(error) }
     }
 }
 
 impl From<RegionFailure> for Error {
     fn from(failure: RegionFailure) -> Self {
-        Self::new(failure.kind, failure.text)
+        let RegionFailure { kind, text, fault } = failure;
+        match fault.or_else(|| RegionFault::from_text_of_older_release(kind, &text)) {
+            Some(fault) => fault.into_error(text),
+            None => Self::new(kind, text),
+        }
     }
 }
 
@@ -154,10 +162,14 @@ region_methods! {
         FindVersions "find-versions";
         /// Asks which of these users differ there. Users who are missing in the list are forgotten.
         CompareUsers "compare-users";
+        /// Says which cluster the caller was restored from, if any, so that it becomes the home of that cluster's users.
+        IdentifyHome "identify-home";
         /// Sends users with their access keys and passwords.
         PutUsers "put-users";
         /// Gives a bucket the settings of one here.
         MatchBucket "match-bucket";
+        /// Fails as `MatchBucket` would fail with this policy, and changes nothing.
+        CheckPolicy "check-policy";
         /// Reads the marks that buckets have left, to find out whether either side was rolled back.
         ReadMarks "read-marks";
         /// Replaces the mark of a bucket, after versions were delivered.

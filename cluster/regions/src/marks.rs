@@ -17,6 +17,7 @@ use onggi_metadata::{account, membership};
 use onggi_storage_engine::format::{Level, Record};
 
 use crate::comparison::NamedVersion;
+use crate::fault::RegionFault;
 use crate::link::{RegionCall, RegionLink, RegionMethod};
 use crate::message::marks::{BucketPair, LeaveMark, MarkLeft, MarksRead, ReadMarks, ReverseMarks, TargetMarks};
 
@@ -29,12 +30,21 @@ pub const PAIRS_MAX: usize = 256;
 /// Maximum number of versions that one mark covers. With the longest keys, they fill half of a call.
 pub const DELIVERED_MAX: usize = 2_048;
 
-/// Every release ends its answer to an unknown method with these words. No error kind says it.
-const UNKNOWN_METHOD: &str = "no such call";
-
-/// Returns whether the other region has answered that it cannot keep marks.
+/// Returns whether the other region has answered that it runs an older release.
 pub fn is_unsupported(error: &Error) -> bool {
-    error.kind() == ErrorKind::Unavailable && error.to_string().contains(UNKNOWN_METHOD)
+    RegionFault::UnknownMethod.is_cause_of(error)
+}
+
+/// Fails as an older release does, until all nodes of this cluster have reached the level.
+pub async fn require_level(metadata: &MetadataClient, level: Level) -> Result<()> {
+    if metadata.level() >= level {
+        return Ok(());
+    }
+    // A node that has just started does not know the level yet. The caller must not take that for a rollback.
+    if metadata.read(Route::System, membership::query::levels).await?.cluster >= level {
+        return Err(Error::new(ErrorKind::Unavailable, "the node is starting"));
+    }
+    Err(RegionFault::UnknownMethod.into_error("until all of its nodes are upgraded, this cluster has no such call"))
 }
 
 /// Returns one entry for each pair, in order. `None`: the target does not exist.
@@ -128,15 +138,7 @@ impl MarkReceiver {
         if count > count_max {
             return Err(Error::new(ErrorKind::Conflict, "the request asks for more than fits into one answer"));
         }
-        if self.metadata.level() >= MARKS_LEVEL {
-            return Ok(());
-        }
-        // A node that has just started does not know the level yet. The caller must not take that for a rollback.
-        if self.metadata.read(Route::System, membership::query::levels).await?.cluster >= MARKS_LEVEL {
-            return Err(Error::new(ErrorKind::Unavailable, "the node is starting"));
-        }
-        let problem = format!("until all of its nodes are upgraded, this cluster has {UNKNOWN_METHOD}");
-        Err(Error::new(ErrorKind::Unavailable, problem))
+        require_level(&self.metadata, MARKS_LEVEL).await
     }
 
     /// A bucket keeps its marks while its owner is disabled or its versioning is suspended.

@@ -150,6 +150,22 @@ pub struct KnownVersion {
     pub content: Option<(u64, ETag)>,
 }
 
+/// The answer is empty.
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("identify home")]
+pub struct IdentifyHome {
+    /// When the caller's root user was created. A cluster has this in common with all that are restored from its backups.
+    pub founded_ms: u64,
+}
+
+/// The answer is empty.
+#[derive(Clone, Debug, PartialEq, Field, Record)]
+#[record("check policy")]
+pub struct CheckPolicy {
+    pub target: Target,
+    pub policy: String,
+}
+
 /// All users of the caller with numbers from `first` to `last`, in order. Users who are missing were deleted. Answered
 /// by `ComparedUsers`.
 #[derive(Clone, Debug, PartialEq, Field, Record)]
@@ -287,6 +303,13 @@ mod tests {
         let (cors, policy) = (Bytes::from_static(b"<cors/>"), "{}".to_owned());
         let settings = MirroredSettings { tags, cors, policy, lifecycle: LifecycleRecord::default() };
         MatchBucket { target, location: "eu".to_owned(), settings }
+    }
+
+    #[test]
+    fn bytes_of_level_4_stay_as_they_are() {
+        assert_eq!(line(&super::IdentifyHome { founded_ms: 300 }), "identify home: 01ac02");
+        let target = Target { owner: "o".to_owned(), bucket: "t".to_owned() };
+        assert_eq!(line(&super::CheckPolicy { target, policy: "{}".to_owned() }), "check policy: 01016f0174027b7d");
     }
 
     #[test]

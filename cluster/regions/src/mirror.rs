@@ -9,7 +9,7 @@ mod check;
 mod receiver;
 mod sender;
 
-pub use account::{SentPolicy, TranslatePolicy};
+pub use account::{SentPolicy, TranslatePolicy, TranslatedPolicy};
 pub use receiver::MirrorReceiver;
 pub use sender::MirrorSender;
 

@@ -130,6 +130,14 @@ impl RegionReceiver {
                 self.mirror.match_bucket(region, MatchBucket::from_bytes(&head)?).await?;
                 Bytes::new()
             }
+            RegionMethod::IdentifyHome => {
+                self.mirror.identify_home(region, Record::from_bytes(&head)?).await?;
+                Bytes::new()
+            }
+            RegionMethod::CheckPolicy => {
+                self.mirror.check_policy(region, Record::from_bytes(&head)?).await?;
+                Bytes::new()
+            }
             RegionMethod::ReadMarks => self.marks.read(region, Record::from_bytes(&head)?).await?.to_bytes(),
             RegionMethod::LeaveMark => self.marks.leave(region, Record::from_bytes(&head)?).await?.to_bytes(),
             RegionMethod::ListDrives => self.drives.list(region, Record::from_bytes(&head)?).await?.to_bytes(),

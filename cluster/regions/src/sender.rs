@@ -37,12 +37,13 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use crate::link::{RegionLink, RegionPermits};
-use crate::sender::bucket_list::{BucketList, BucketSettings};
+use crate::sender::bucket_list::BucketSettings;
 use crate::sender::bucket_state::{Lags, Outbox};
 use crate::sender::marker::MarkQueues;
 use crate::sender::recipient::Backoff;
 use crate::sender::tasks::{SenderTask, SenderTasks};
 
+pub(crate) use bucket_list::BucketList;
 pub use bucket_state::Lag;
 
 /// Maximum delay until a change is sent, if nothing is in its way.

@@ -5,7 +5,7 @@ use onggi_metadata::id::UserId;
 use onggi_metadata::tree::EntryName;
 use onggi_metadata::tree::command::AutoRename;
 
-use crate::{NameRules, SentPolicy};
+use crate::{NameRules, SentPolicy, TranslatedPolicy};
 
 /// Rules for drives: every name is allowed.
 pub const NAME_RULES: NameRules = NameRules {
@@ -18,10 +18,10 @@ pub const NAME_RULES: NameRules = NameRules {
 };
 
 /// Translates policies that consist of user numbers.
-pub fn translate_policy(sent: &SentPolicy, here: &dyn Fn(UserId) -> Result<UserId>) -> Result<String> {
+pub fn translate_policy(sent: &SentPolicy, here: &dyn Fn(UserId) -> Result<UserId>) -> Result<TranslatedPolicy> {
     let numbers = sent.document.split(' ').map(|number| here(UserId(number.parse().expect("a number"))));
     let numbers: Vec<String> = numbers.map(|number| Ok(number?.0.to_string())).collect::<Result<_>>()?;
-    Ok(numbers.join(" "))
+    Ok(TranslatedPolicy { document: numbers.join(" "), ..TranslatedPolicy::none() })
 }
 
 fn name(text: &str) -> EntryName {

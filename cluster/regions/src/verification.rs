@@ -28,6 +28,8 @@ const CALL_TIME_MAX: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Intact,
+    /// The destination had a mark, and does not exist any more.
+    DestinationDeleted,
     DestinationRolledBack,
     SourceRolledBack,
     /// The text says why the destination could not be checked.
@@ -102,7 +104,7 @@ impl RegionComparison {
         let sent = marks.sent_to(destination);
         let Some(TargetMarks { received, reverse }) = target else {
             if sent.is_marked() {
-                return Ok(Verdict::DestinationRolledBack);
+                return Ok(Verdict::DestinationDeleted);
             }
             return Ok(Verdict::Unknown("the region has no such bucket with versioning".to_owned()));
         };
@@ -112,6 +114,10 @@ impl RegionComparison {
         }
         if sent.lost_since.is_some() {
             return Ok(Verdict::SourceRolledBack);
+        }
+        // Without a mark, a destination that has everything looks like one that has lost everything.
+        if received.sequence == 0 {
+            return Ok(Verdict::Unknown("the destination has not been checked yet".to_owned()));
         }
         if sent.expects(received) {
             return Ok(Verdict::Intact);
@@ -125,20 +131,24 @@ impl RegionComparison {
         Ok(if is_own && now.lost_since.is_none() { Verdict::Intact } else { Verdict::SourceRolledBack })
     }
 
-    /// Marks the drives as behind that have gone back in their other region, or whose region does not answer.
+    /// Marks the drives as behind that have gone back in their other region, or whose region does not answer. It also
+    /// notes which drives the region is known to lack.
     pub async fn verify_drives(&self, drives: &mut [(String, DriveInRegion)]) {
         let mut by_region = BTreeMap::<String, Vec<&mut DriveInRegion>>::new();
-        for (_, drive) in drives.iter_mut().filter(|(_, drive)| drive.is_in_step) {
+        for (_, drive) in drives {
             by_region.entry(drive.region.clone()).or_default().push(drive);
         }
         for (region, drives) in by_region {
             let users: Vec<UserId> = drives.iter().map(|drive| drive.user).collect();
             let answer = timeout(CALL_TIME_MAX, sequences_there(&*self.link, &region, &users)).await;
             for drive in drives {
-                drive.is_in_step = match &answer {
-                    Ok(Ok(sequences)) => sequences.get(&drive.user).copied().unwrap_or(0) >= drive.sequence_there,
-                    _ => false,
+                let Ok(Ok(sequences)) = &answer else {
+                    drive.is_in_step = false;
+                    continue;
                 };
+                let sequence = sequences.get(&drive.user).copied();
+                drive.is_in_step &= sequence.unwrap_or(0) >= drive.sequence_there;
+                drive.is_missing_there = sequence.is_none();
             }
         }
     }

@@ -132,6 +132,9 @@ pub struct Outbox {
     /// Why the destination is not known to be up to date, although nothing waits for it. Otherwise empty.
     #[serde(default)]
     pub unverified: String,
+    /// Why the destination does not have the bucket's policy, and what applies there instead. Otherwise empty.
+    #[serde(default)]
+    pub policy_problem: String,
     /// Progress of sending versions older than the rules. Null: no resync is running.
     pub resync: Option<Resync>,
     pub dead_letters: u64,
@@ -144,6 +147,9 @@ pub struct Resync {
     pub begun_ms: u64,
     pub versions_seen: u64,
     pub versions: u64,
+    /// The resync began by itself, because the destination was deleted or rolled back.
+    #[serde(default)]
+    pub is_repair: bool,
 }
 
 /// A version that failed permanently and is not retried.
@@ -160,6 +166,16 @@ pub struct Outboxes {
     pub outboxes: Vec<Outbox>,
     #[serde(default)]
     pub drives: RegionDrives,
+    /// Regions that do not accept all users of this cluster.
+    #[serde(default)]
+    pub accounts: Vec<AccountProblems>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AccountProblems {
+    pub region: String,
+    #[serde(flatten)]
+    pub accounts: Accounts,
 }
 
 /// Drives that are mirrored to other regions.
@@ -174,6 +190,9 @@ pub struct RegionDrives {
 pub struct RegionDrive {
     pub user: String,
     pub region: String,
+    /// Why the drive cannot be mirrored at all. Otherwise empty.
+    #[serde(default)]
+    pub refusal: String,
     /// Files that cannot be mirrored, at most the first thousand.
     pub problems: Vec<DriveProblem>,
 }

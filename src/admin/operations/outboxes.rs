@@ -6,43 +6,82 @@ use bytes::Bytes;
 use onggi_cluster::id::VersionId;
 use onggi_cluster::metadata::object::alias::{VersionAlias, id_text};
 use onggi_cluster::metadata::replication::{DeadLetterRecord, Destination};
-use onggi_regions::{DriveInRegion, NamedVersion, Verdict, Verdicts};
+use onggi_regions::{DriveInRegion, NamedVersion, PolicyProblem, PolicyProblems, Verdict, Verdicts};
 use onggi_services::replication::outbox::OutboxStatus;
 use onggi_services::{BucketName, Error};
 
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
 use crate::message::{
-    CompareOutbox, ComparedOutbox, DeadLetter, DriveProblem, ObjectVersion, Outbox, Outboxes, RegionDrive,
-    RegionDrives, Resync, SendAgain, SentAgain,
+    AccountProblems, CompareOutbox, ComparedOutbox, DeadLetter, DriveProblem, ObjectVersion, Outbox, Outboxes,
+    RegionDrive, RegionDrives, Resync, SendAgain, SentAgain,
 };
+use crate::operations::regions::account_problems;
 use crate::operations::wire;
 
 pub async fn list_outboxes(State(api): State<AdminApi>) -> Result<Json<Outboxes>> {
     let mut of_drives = api.services.outboxes.drives().await?;
-    let (verdicts, ()) =
-        futures::join!(api.comparison.verify_destinations(), api.comparison.verify_drives(&mut of_drives));
+    let (verdicts, policies, ()) = futures::join!(
+        api.comparison.verify_destinations(),
+        api.comparison.verify_policies(),
+        api.comparison.verify_drives(&mut of_drives)
+    );
     let verdicts = verdicts.map_err(Error::from)?;
+    let policies = policies.map_err(Error::from)?;
+    let accounts = account_problems(&api).await?;
     // The outboxes are read last, so that they show a repair which has made the marks agree again.
     let statuses = api.services.outboxes.status().await?;
-    let outboxes = statuses.into_iter().map(|status| outbox(status, &verdicts)).collect();
-    Ok(Json(Outboxes { outboxes, drives: drives(of_drives) }))
+    let outboxes = statuses.into_iter().map(|status| outbox(status, &verdicts, &policies)).collect();
+    Ok(Json(Outboxes { outboxes, drives: drives(of_drives, &accounts), accounts }))
 }
 
-fn drives(statuses: Vec<(String, DriveInRegion)>) -> RegionDrives {
+fn drives(statuses: Vec<(String, DriveInRegion)>, accounts: &[AccountProblems]) -> RegionDrives {
     let (in_step, behind): (Vec<_>, Vec<_>) = statuses.into_iter().partition(|(_, drive)| drive.is_in_step);
     let problem = |(path, reason)| DriveProblem { path, reason };
     let behind = behind.into_iter().map(|(user, drive)| {
+        let refusal = drive_refusal(&user, &drive, accounts).unwrap_or_default();
         let problems = drive.problems.into_iter().map(problem).collect();
-        RegionDrive { user, region: drive.region, problems }
+        RegionDrive { user, region: drive.region, refusal, problems }
     });
     RegionDrives { in_step: in_step.len() as u64, behind: behind.collect() }
 }
 
+/// Returns why the region does not have the user of a drive, if that is known.
+fn drive_refusal(user: &str, drive: &DriveInRegion, problems: &[AccountProblems]) -> Option<String> {
+    let accounts = &problems.iter().find(|problems| problems.region == drive.region)?.accounts;
+    // A user who was left out only with some access keys has a drive there.
+    if !drive.is_missing_there {
+        return accounts.problem.clone();
+    }
+    match accounts.left_out.iter().find(|left_out| left_out.user == user) {
+        Some(left_out) => Some(format!("the user is not replicated: {}", left_out.reason)),
+        None if accounts.left_out_count > accounts.left_out.len() as u64 => {
+            Some("the user may be one of those who are not replicated".to_owned())
+        }
+        None => accounts.problem.clone(),
+    }
+}
+
+fn policy_problem(problem: Option<&PolicyProblem>) -> String {
+    match problem {
+        Some(PolicyProblem::Replaced(reason)) => format!(
+            "{reason}. Until you change the policy, its Allow statements do not apply there, and its Deny statements may apply to more requests, including the owner's"
+        ),
+        Some(PolicyProblem::Refused(reason)) => format!("{reason}. If the policy has a Deny, new versions wait"),
+        Some(PolicyProblem::Unknown(_)) | None => String::new(),
+    }
+}
+
 /// Returns why a destination that lacks no row of the outbox may still lack versions.
-fn doubt(verdict: Option<&Verdict>) -> String {
+fn doubt(verdict: Option<&Verdict>, policy: Option<&PolicyProblem>) -> String {
     match verdict {
-        Some(Verdict::Intact) => String::new(),
+        Some(Verdict::Intact) => match policy {
+            Some(PolicyProblem::Unknown(reason)) => format!("the policy cannot be checked: {reason}"),
+            _ => String::new(),
+        },
+        Some(Verdict::DestinationDeleted) => {
+            "the destination was deleted; it is filled again unless you delete the rule".to_owned()
+        }
         Some(Verdict::DestinationRolledBack) => "the destination was rolled back or deleted".to_owned(),
         Some(Verdict::SourceRolledBack) => "this cluster was rolled back".to_owned(),
         Some(Verdict::Unknown(reason)) => reason.clone(),
@@ -50,12 +89,15 @@ fn doubt(verdict: Option<&Verdict>) -> String {
     }
 }
 
-fn outbox(mut status: OutboxStatus, verdicts: &Verdicts) -> Outbox {
+fn outbox(mut status: OutboxStatus, verdicts: &Verdicts, policies: &PolicyProblems) -> Outbox {
     let (user, bucket, rule) = status.numbers;
-    let verdict = verdicts.get(&((user, bucket), status.destination.clone()));
+    let key = ((user, bucket), status.destination.clone());
+    let verdict = verdicts.get(&key);
+    let policy = policies.get(&key);
     let is_waiting = status.counts.rows > 0 || status.resync.is_some();
-    let unverified = if is_waiting || status.destination.region.is_empty() { String::new() } else { doubt(verdict) };
-    if !is_waiting && verdict == Some(&Verdict::DestinationRolledBack) {
+    let unverified =
+        if is_waiting || status.destination.region.is_empty() { String::new() } else { doubt(verdict, policy) };
+    if !is_waiting && matches!(verdict, Some(Verdict::DestinationDeleted | Verdict::DestinationRolledBack)) {
         // Programs that do not know `unverified` must not take the destination for up to date either.
         status.counts.refusal.clone_from(&unverified);
     }
@@ -64,6 +106,7 @@ fn outbox(mut status: OutboxStatus, verdicts: &Verdicts) -> Outbox {
         begun_ms: resync.begun_ms,
         versions_seen: resync.versions,
         versions: versions.max(resync.versions),
+        is_repair: resync.repair.is_some(),
     });
     Outbox {
         owner: status.owner,
@@ -79,6 +122,7 @@ fn outbox(mut status: OutboxStatus, verdicts: &Verdicts) -> Outbox {
         lag_seconds: status.lag_ms.div_ceil(1000),
         refusal: status.counts.refusal,
         unverified,
+        policy_problem: policy_problem(policy),
         resync,
         dead_letters: status.counts.dead_letters,
         letters: status.dead_letters.into_iter().map(letter).collect(),

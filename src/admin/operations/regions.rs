@@ -16,7 +16,8 @@ use onggi_services::replication::regions::RegionAccounts;
 use crate::AdminApi;
 use crate::error::{AdminError, Result};
 use crate::message::{
-    Accounts, AccountsWay, AddRegion, CreateRegionToken, CreatedRegionToken, LeftOut, Region, Regions, UpdateRegion,
+    AccountProblems, Accounts, AccountsWay, AddRegion, CreateRegionToken, CreatedRegionToken, LeftOut, Region, Regions,
+    UpdateRegion,
 };
 use crate::operations::wire;
 
@@ -57,6 +58,18 @@ pub async fn region(api: &AdminApi, record: RegionRecord) -> Result<Region> {
         problem,
         accounts,
     })
+}
+
+/// Returns the regions that refuse users of this cluster, or have left some out.
+pub async fn account_problems(api: &AdminApi) -> Result<Vec<AccountProblems>> {
+    let mut problems = Vec::new();
+    for record in api.services.regions.regions().await?.others {
+        let accounts = accounts(api.services.regions.accounts(record.name()).await?);
+        if accounts.problem.is_some() || accounts.left_out_count > 0 {
+            problems.push(AccountProblems { region: record.region.name, accounts });
+        }
+    }
+    Ok(problems)
 }
 
 fn accounts(standing: Option<RegionAccounts>) -> Accounts {

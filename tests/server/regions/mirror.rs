@@ -17,6 +17,7 @@ use tempfile::TempDir;
 
 use super::{LOCAL, cluster, regions, token};
 use crate::accounts::web::{PASSWORD, create_user, sign_in};
+use crate::drive::client::Client as DriveClient;
 use crate::http;
 use crate::node::{ACCESS_KEY, Node, SECRET_KEY, server};
 use crate::s3_client::client_with;
@@ -34,6 +35,16 @@ pub(super) fn user_with_key(node: &Node, name: &str) -> (String, String) {
     let key = node.admin_json(&["key", "create", name]);
     let text = |name: &str| key[name].as_str().unwrap().to_owned();
     (text("access_key"), text("secret_key"))
+}
+
+/// Connects the regions, and returns a client for each of them with the key of ana, whose home is `here`.
+pub(super) async fn replicated_owner(here: &Node, there: &Node) -> (Client, Client) {
+    introduce(here, there);
+    let (access_key, secret) = user_with_key(here, "ana");
+    there.admin_ok(&["region", "accounts", "home", "take"]);
+    here.admin_ok(&["region", "accounts", "there", "send"]);
+    wait_until_told(here).await;
+    (client_with(&here.s3, &access_key, &secret), client_with(&there.s3, &access_key, &secret))
 }
 
 /// The number of a user, as policies write it.
@@ -320,4 +331,18 @@ async fn who_is_disabled_or_deleted_at_home_is_so_there_and_nobody_is_taken_over
     assert_eq!(accounts(&here)["way"], "none");
     let refused = here.admin(&["region", "accounts", "nowhere", "send"]);
     assert!(!refused.status.success());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_names_a_clash_of_users_until_it_is_resolved() {
+    let (here, there) = (cluster("here"), cluster("there"));
+    create_user(&there, "ben");
+    DriveClient::of(&here, "ben").await.put("/plan.txt", "", b"1").await.ok();
+    replicated_owner(&here, &there).await;
+    let status = || here.admin_ok(&["region", "status"]);
+    let clash = "the user is not replicated: the name belongs to another user";
+    until("the drive shows the clash", async || status().contains(clash)).await;
+    assert!(status().contains("Delete that user, space or key in there"));
+    there.admin_ok(&["user", "delete", "ben"]);
+    until("the drive is in sync", async || status().contains("drives: 1 in sync")).await;
 }

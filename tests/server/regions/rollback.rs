@@ -8,9 +8,9 @@ use aws_sdk_s3::Client;
 use aws_sdk_s3::types::{Tag, Tagging};
 use tempfile::TempDir;
 
-use super::LOCAL;
 use super::buckets::put;
-use super::mirror::{follow, introduce, user_with_key, versioned_bucket, wait_until_told};
+use super::mirror::{follow, introduce, replicated_owner, user_with_key, versioned_bucket, wait_until_told};
+use super::{LOCAL, cluster};
 use crate::drive::client::Client as DriveClient;
 use crate::node::{ACCESS_KEY, Node, SECRET_KEY, free_address, onggi};
 use crate::s3_client::{client_with, pattern};
@@ -65,7 +65,7 @@ async fn keys(client: &Client) -> Vec<String> {
     keys
 }
 
-async fn wait_until_in_sync(node: &Node) {
+pub(super) async fn wait_until_in_sync(node: &Node) {
     let is_in_sync = |line: &str| line.contains("photos") && line.trim_end().ends_with("in sync");
     until("the bucket is in sync", async || node.admin_ok(&["region", "status"]).lines().any(is_in_sync)).await;
 }
@@ -149,4 +149,26 @@ async fn a_region_gets_its_own_versions_back_from_one_that_was_restarted() {
     wait_until_in_sync(&there).await;
     assert_eq!(keys(&here.s3_client()).await, ["new", "old"]);
     wait_until_in_sync(&here).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_destination_is_filled_again_while_it_has_a_rule() {
+    let (here, there) = (cluster("here"), cluster("there"));
+    let (at_home, elsewhere) = replicated_owner(&here, &there).await;
+    versioned_bucket(&at_home, "photos").await;
+    follow(&at_home, "there", "photos").await;
+    let version = put(&at_home, "k", b"1").await;
+    wait_until_in_sync(&here).await;
+    elsewhere.delete_object().bucket("photos").key("k").version_id(version).send().await.unwrap();
+    // Without the agreement, the rule cannot create the bucket, so the status can be read before the repair ends.
+    there.admin_ok(&["region", "accounts", "home", "none"]);
+    elsewhere.delete_bucket().bucket("photos").send().await.unwrap();
+    let status = || here.admin_ok(&["region", "status"]);
+    until("the status names the cause", async || {
+        status().contains("was deleted") || status().contains("has no bucket photos")
+    })
+    .await;
+    there.admin_ok(&["region", "accounts", "home", "take"]);
+    wait_until_in_sync(&here).await;
+    assert_eq!(keys(&elsewhere).await, ["k"]);
 }

@@ -308,6 +308,8 @@ fn buckets(bed: &mut Bed) {
     bed.flat(OwnerChange::SetBucketSetting { bucket: MAIN, setting: BucketSetting::Quota(None) });
     bed.flat(OwnerChange::ChangeBucketTags { bucket: MAIN, set: any(), remove: Vec::new() });
     bed.flat(OwnerChange::MirrorBucket(MirrorBucket { bucket: MAIN, ..any() }));
+    let mirror = MirrorBucket { bucket: MAIN, digest: [4; 32], ..any() };
+    bed.flat(OwnerChange::MirrorBucketAtLevel { mirror, policy_level: any() });
     bed.linear(OwnerChange::DropBucket { bucket: LOCKED });
     bed.flat(OwnerChange::DropBucket { bucket: MAIN });
     bed.flat(OwnerChange::ClearBucket(ClearBucket { bucket: MAIN, from: Bytes::new(), limit: PAGE as u32 }));

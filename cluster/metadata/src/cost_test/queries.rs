@@ -146,6 +146,7 @@ fn of_cluster(bed: &mut Bed) {
         region::query::home_of(view, ANN);
         region::query::mirrored_users(view, &id(1), 1..=5);
         region::query::users_between(view, 1..=5);
+        region::query::predecessor(view, &any());
         backup::restore(view);
         backup::restored_blob(view, any());
         backup::translate(view, owner(), &mut [], Level::NEWEST);

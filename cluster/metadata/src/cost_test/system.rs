@@ -204,6 +204,7 @@ fn regions(bed: &mut Bed) {
     bed.flat(SystemChange::UpdateRegion { name: name(), update: RegionUpdate::default() });
     bed.flat(SystemChange::AgreeAccounts { region: name(), sends: true, takes: true });
     bed.flat(SystemChange::ReportAccounts { region: name(), agreement: 0, report: any() });
+    bed.flat(SystemChange::IdentifyHome { home: from.home, founded_ms: 1 });
     bed.flat(SystemChange::HearAccounts { from });
     bed.flat(SystemChange::MirrorUser(MirrorUser { from, user: any() }));
     bed.flat(SystemChange::ForgetUser { from, number: any() });

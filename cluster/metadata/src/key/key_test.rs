@@ -188,6 +188,7 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
             Key::System(SystemKey::MirroredUser { home: [3; 16], number: UserId(2) }),
         ),
         (SystemSpace.user_home(UserId(2)), Key::System(SystemKey::UserHome(UserId(2)))),
+        (SystemSpace.home_lineage(&[3; 16]), Key::System(SystemKey::HomeLineage { cluster: [3; 16] })),
         (SystemSpace.split(GroupId(7)), Key::System(SystemKey::Split(GroupId(7)))),
         (SystemSpace.password(UserId(2)), Key::System(SystemKey::Password(UserId(2)))),
         (SystemSpace.factors(UserId(2)), Key::System(SystemKey::Factors(UserId(2)))),

@@ -68,6 +68,9 @@ keys! {
         /// `UserHomeRecord`
         0x15 user_home = UserHome(UserId);
             backup: Copied, regions: Decides, split: Stays, delete: Deleted, quota: Free, bytes: None, key: None;
+        /// `HomeLineageRecord`
+        0xC4 home_lineage = HomeLineage { cluster: ClusterId }, home_lineages();
+            backup: Copied, regions: Local, split: Stays, delete: NoOwner, quota: Free, bytes: None, key: None;
         /// `PasswordRecord`
         0x18 password = Password(UserId);
             backup: Copied, regions: Account, split: Stays, delete: Deleted, quota: Free, bytes: None, key: None;

@@ -11,7 +11,7 @@ use crate::apply::{Decision, Draft};
 use crate::bucket::draft::BucketDraft;
 use crate::bucket::{Versioning, set_policy};
 use crate::command::effects;
-use crate::id::{OwnerKey, UserId};
+use crate::id::{ClusterId, OwnerKey, UserId};
 use crate::key::{self, SystemSpace, table};
 use crate::lifecycle::{self, SetLifecycle};
 use crate::outcome::{Outcome, Refusal};
@@ -76,12 +76,18 @@ pub(crate) fn report(
     Ok(Outcome::Done)
 }
 
-pub(crate) fn hear(draft: &mut Draft<'_>, from: HomeRevision) -> Decision<Outcome> {
+/// Returns the name of the region that is this cluster, and the agreement. Refused unless its users are accepted here.
+pub(super) fn taken_region(draft: &Draft<'_>, home: &ClusterId) -> Decision<(String, RegionAccountsRecord)> {
     let regions = query::regions(draft.view())?;
-    let region = regions.iter().find(|known| known.region.cluster == from.home).ok_or(Refusal::AccountsNotTaken)?;
-    let key = SystemSpace.region_accounts(region.name());
-    let standing: Option<RegionAccountsRecord> = draft.get(&key)?;
-    let standing = standing.filter(|standing| standing.takes).ok_or(Refusal::AccountsNotTaken)?;
+    let known = regions.into_iter().find(|known| known.region.cluster == *home).ok_or(Refusal::AccountsNotTaken)?;
+    let accounts: Option<RegionAccountsRecord> = draft.get(&SystemSpace.region_accounts(known.name()))?;
+    let accounts = accounts.filter(|accounts| accounts.takes).ok_or(Refusal::AccountsNotTaken)?;
+    Ok((known.region.name, accounts))
+}
+
+pub(crate) fn hear(draft: &mut Draft<'_>, from: HomeRevision) -> Decision<Outcome> {
+    let (region, standing) = taken_region(draft, &from.home)?;
+    let key = SystemSpace.region_accounts(&region);
     if from.revision < standing.heard {
         return Err(Refusal::StaleAccounts.into());
     }
@@ -149,7 +155,7 @@ pub(crate) fn forget_user(draft: &mut Draft<'_>, from: HomeRevision, number: Use
     Ok(outcome)
 }
 
-fn retire(draft: &mut Draft<'_>, known: &MirroredUserRecord) -> Decision<Outcome> {
+pub(super) fn retire(draft: &mut Draft<'_>, known: &MirroredUserRecord) -> Decision<Outcome> {
     for key in &known.keys {
         remove_key(draft, known.user, key)?;
     }
@@ -159,7 +165,14 @@ fn retire(draft: &mut Draft<'_>, known: &MirroredUserRecord) -> Decision<Outcome
     }
 }
 
-pub(crate) fn mirror_bucket(draft: &mut Draft<'_>, owner: OwnerKey, change: &MirrorBucket) -> Decision<Outcome> {
+/// `policy_level` is the lowest level that can express the policy, because the policy may be older in its own region than
+/// the newest actions.
+pub(crate) fn mirror_bucket(
+    draft: &mut Draft<'_>,
+    owner: OwnerKey,
+    change: &MirrorBucket,
+    policy_level: Level,
+) -> Decision<Outcome> {
     let BucketDraft { draft, space, mut record, .. } = BucketDraft::open_objects(draft, owner, change.bucket)?;
     let told: Option<MirroredBucketRecord> = draft.get(&space.mirrored())?;
     if told.is_none_or(|told| told.digest != change.digest) {
@@ -168,8 +181,7 @@ pub(crate) fn mirror_bucket(draft: &mut Draft<'_>, owner: OwnerKey, change: &Mir
         (record.tags, record.cors) = (tags, cors);
         draft.put(space.bucket(), &record);
         draft.put(space.mirrored(), &MirroredBucketRecord { digest: change.digest });
-        // The policy may be older there than the newest actions.
-        set_policy(BucketDraft::open_objects(draft, owner, change.bucket)?, &policy, Level::FIRST)?;
+        set_policy(BucketDraft::open_objects(draft, owner, change.bucket)?, &policy, policy_level)?;
         lifecycle::apply::set_rules(draft, owner, &SetLifecycle { bucket: change.bucket, lifecycle })?;
     }
     Ok(Outcome::Done)

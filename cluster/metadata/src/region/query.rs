@@ -11,7 +11,8 @@ use crate::id::{ClusterId, UserId};
 use crate::key::{self, Key, SystemKey, SystemSpace};
 use crate::membership::query::records;
 use crate::region::{
-    AccountsRecord, MirroredUserRecord, RegionAccountsRecord, RegionRecord, RegionTokenRecord, UserHomeRecord,
+    AccountsRecord, HomeLineageRecord, MirroredUserRecord, RegionAccountsRecord, RegionRecord, RegionTokenRecord,
+    UserHomeRecord,
 };
 use crate::view::{MetadataView, record};
 
@@ -76,11 +77,31 @@ pub fn home_of(view: &dyn MetadataView, user: UserId) -> Result<Option<ClusterId
     Ok(home.map(|home| home.cluster))
 }
 
+/// Returns a removed region that had the same name and lineage as this one.
+pub fn predecessor(view: &dyn MetadataView, home: &HomeLineageRecord) -> Result<Option<ClusterId>> {
+    let connected = regions(view)?;
+    let lineages: Vec<HomeLineageRecord> = records(view, &SystemSpace.home_lineages())?;
+    let is_predecessor = |former: &HomeLineageRecord| {
+        let is_removed = connected.iter().all(|known| known.region.cluster != former.cluster);
+        is_removed && former.region == home.region && former.founded_ms == home.founded_ms
+    };
+    Ok(lineages.into_iter().find(is_predecessor).map(|former| former.cluster))
+}
+
 /// Users of another region, by their numbers there.
 pub fn mirrored_users(
     view: &dyn MetadataView,
     home: &ClusterId,
     numbers: RangeInclusive<u64>,
+) -> Result<Vec<(UserId, MirroredUserRecord)>> {
+    first_mirrored_users(view, home, numbers, usize::MAX)
+}
+
+pub(super) fn first_mirrored_users(
+    view: &dyn MetadataView,
+    home: &ClusterId,
+    numbers: RangeInclusive<u64>,
+    limit: usize,
 ) -> Result<Vec<(UserId, MirroredUserRecord)>> {
     let range = SystemSpace.mirrored_users(home, numbers);
     let mut users = Vec::new();
@@ -89,7 +110,7 @@ pub fn mirrored_users(
             Key::System(SystemKey::MirroredUser { number, .. }) => Ok((number, MirroredUserRecord::from_bytes(value)?)),
             other => Err(key::out_of_place(&other)),
         }));
-        ControlFlow::Continue(())
+        if users.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
     users.into_iter().collect()
 }

@@ -23,6 +23,8 @@ pub struct DriveInRegion {
     pub is_in_step: bool,
     /// The sequence number that the drive in the other region is known to have reached.
     pub sequence_there: u64,
+    /// The region has answered that it has no drive of this user (`verify_drives`).
+    pub is_missing_there: bool,
     /// Path in this region and reason. The path is empty if the entry exists only in the other region.
     pub problems: Vec<(String, String)>,
 }
@@ -65,7 +67,14 @@ pub fn drive_in_regions(
             None => (false, Vec::new()),
         };
         let sequence_there = last.map_or(0, |(_, record)| record.there);
-        Ok(DriveInRegion { user: user.id, region: region.clone(), is_in_step, sequence_there, problems })
+        Ok(DriveInRegion {
+            user: user.id,
+            region: region.clone(),
+            is_in_step,
+            sequence_there,
+            is_missing_there: false,
+            problems,
+        })
     };
     regions.iter().map(in_region).collect()
 }

@@ -8,7 +8,7 @@ use onggi_metadata::id::{ClusterId, UserId};
 use onggi_metadata::region::{self, MirrorDigest, MirroredSettings};
 use onggi_metadata::secret_box::SecretBox;
 use onggi_metadata::view::MetadataView;
-use onggi_storage_engine::format::Encoder;
+use onggi_storage_engine::format::{Encoder, Level};
 use sha2::{Digest, Sha256};
 
 use crate::message::{OpenSecret, SentKey, SentUser};
@@ -116,11 +116,30 @@ pub struct SentPolicy {
     pub bucket: String,
     /// Number of the owner here.
     pub owner: UserId,
+    /// The highest format level at which a policy can be stored here.
+    pub level_max: Level,
+}
+
+/// The policy that a bucket here gets.
+#[derive(Debug)]
+pub struct TranslatedPolicy {
+    pub document: String,
+    /// The lowest format level that can express the document.
+    pub level: Level,
+    /// Why the policy cannot have the same meaning here. The document then allows nothing, and denies at least what the
+    /// policy denies.
+    pub problem: Option<String>,
+}
+
+impl TranslatedPolicy {
+    pub fn none() -> Self {
+        Self { document: String::new(), level: Level::FIRST, problem: None }
+    }
 }
 
 /// Returns the policy as the owner would have set it here. The function argument translates user numbers. `Conflict`:
-/// the policy cannot be set here.
-pub type TranslatePolicy = fn(&SentPolicy, &dyn Fn(UserId) -> Result<UserId>) -> Result<String>;
+/// no policy can be set here.
+pub type TranslatePolicy = fn(&SentPolicy, &dyn Fn(UserId) -> Result<UserId>) -> Result<TranslatedPolicy>;
 
 /// This encoding must never change: otherwise every bucket would seem to have changed.
 pub fn encode(settings: &MirroredSettings) -> Vec<u8> {

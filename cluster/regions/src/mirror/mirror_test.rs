@@ -23,14 +23,15 @@ use onggi_metadata::outcome::Outcome;
 use onggi_metadata::region::{self, HomeRevision, MirroredSettings, NewRegion, RegionAccountsRecord};
 use onggi_metadata::secret_box::SecretBox;
 use onggi_metadata::system_change::SystemChange;
-use onggi_storage_engine::format::Record;
+use onggi_storage_engine::format::{Level, Record};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::message::{CompareUsers, ComparedUsers, MatchBucket, Target};
 use crate::mirror::MirrorSender;
+use crate::mirror::sender::AccountSync;
 use crate::test_rules::{NAME_RULES, translate_policy};
-use crate::{RegionCall, RegionLink, RegionMethod, RegionReceiver};
+use crate::{RegionCall, RegionFault, RegionLink, RegionMethod, RegionReceiver};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const SECRET: &[u8] = b"the-secret-of-anns-key-is-open-nowhere";
@@ -47,6 +48,12 @@ impl Region {
         let engine = TestEngine::new();
         let cluster = start(&engine).await;
         initialize(&cluster).await;
+        // Until its level is raised, a cluster answers like an older release.
+        let deadline = Instant::now() + PATIENCE;
+        while cluster.metadata().level() < Level::NEWEST {
+            assert!(Instant::now() < deadline, "the level is not raised");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
         Self { cluster, number, stop: CancellationToken::new(), engine }
     }
 
@@ -156,6 +163,8 @@ struct Wire {
     /// Every seventh call is made, but its answer is lost.
     is_faulty: bool,
     is_old: AtomicBool,
+    /// The region has the calls of format level 3 only.
+    is_of_level_3: AtomicBool,
     /// Users that a manipulated other side asks for, instead of its real answer.
     wish: Mutex<Option<Vec<UserId>>>,
 }
@@ -166,7 +175,15 @@ impl Wire {
         let keys = KeyRing::new(metadata.clone(), region.secrets(), None);
         let receiver = RegionReceiver::new(metadata, data, keys, region.secrets(), NAME_RULES, translate_policy);
         let (calls, is_old, wish) = Default::default();
-        Arc::new(Self { receiver, from: from.to_owned(), calls, is_faulty, is_old, wish })
+        Arc::new(Self {
+            receiver,
+            from: from.to_owned(),
+            calls,
+            is_faulty,
+            is_old,
+            is_of_level_3: AtomicBool::new(false),
+            wish,
+        })
     }
 
     fn calls(&self) -> u64 {
@@ -180,6 +197,9 @@ impl RegionLink for Wire {
         if self.is_old.load(Ordering::Relaxed) {
             let unknown = Error::new(ErrorKind::Unavailable, "this release knows no such call");
             return Box::pin(std::future::ready(Err(unknown)));
+        }
+        if call.method == RegionMethod::IdentifyHome && self.is_of_level_3.load(Ordering::Relaxed) {
+            return Box::pin(std::future::ready(Err(RegionFault::UnknownMethod.into_error("unknown"))));
         }
         if let (RegionMethod::CompareUsers, Some(wanted)) = (call.method, self.wish.lock().unwrap().clone()) {
             return Box::pin(std::future::ready(Ok(ComparedUsers { wanted }.to_bytes())));
@@ -263,6 +283,28 @@ async fn what_is_in_the_way_is_reported_and_tried_again() {
     here.wait_until_told("there").await;
     assert!(there.user("carl").await.is_some() && begun.elapsed() < PATIENCE / 2);
     assert_eq!(here.accounts("there").await.1.report.left_out_count, 1, "bob is missing in the report");
+    here.stop().await;
+    there.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_release_gets_users_but_is_not_compared_at_the_usual_interval() {
+    let here = Region::new(1).await;
+    let there = Region::new(2).await;
+    here.know("there", &there, true, false).await;
+    there.know("here", &here, false, true).await;
+    here.create_user("ann").await;
+    let wire = Wire::to(&there, "here", false);
+    wire.is_of_level_3.store(true, Ordering::Relaxed);
+    let sender = MirrorSender::new(here.cluster.metadata(), here.secrets(), wire);
+    let sender = MirrorSender { compare_interval: Duration::ZERO, ..sender };
+    let (_, accounts) = here.accounts("there").await;
+    let begun = Instant::now();
+    let mut sync = AccountSync::new(accounts.agreement).send(&sender, "there", accounts).await;
+    assert!(there.user("ann").await.is_some());
+    let (revision, accounts) = here.accounts("there").await;
+    sync.is_wanted(revision, &accounts);
+    assert!(sync.due().unwrap() >= begun + Duration::from_secs(60));
     here.stop().await;
     there.stop().await;
 }

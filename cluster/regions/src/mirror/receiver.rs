@@ -12,19 +12,24 @@ use onggi_cluster::{Error, ErrorKind, Result};
 use onggi_metadata::account::{self, AccessKeyRecord};
 use onggi_metadata::command::Change;
 use onggi_metadata::id::{BucketId, ClusterId, UserId};
-use onggi_metadata::key::BucketSpace;
+use onggi_metadata::key::{BucketSpace, SystemSpace};
 use onggi_metadata::outcome::{Outcome, Refusal};
 use onggi_metadata::owner_change::OwnerChange;
 use onggi_metadata::region::{
-    self, HomeRevision, MirrorBucket, MirrorDigest, MirrorUser, MirroredBucketRecord, MirroredSettings, MirroredUser,
-    RegionAccountsRecord,
+    self, HomeLineageRecord, HomeRevision, MirrorBucket, MirrorDigest, MirrorUser, MirroredBucketRecord,
+    MirroredSettings, MirroredUser, RegionAccountsRecord,
 };
 use onggi_metadata::secret_box::SecretBox;
 use onggi_metadata::system_change::SystemChange;
 use onggi_metadata::view::{MetadataView, record};
+use onggi_storage_engine::format::Level;
 
-use crate::message::{CompareUsers, ComparedUsers, MatchBucket, PutUsers, SentKey, SentUser, UsersPut};
-use crate::mirror::account::{SentPolicy, TranslatePolicy};
+use crate::fault::RegionFault;
+use crate::marks::require_level;
+use crate::message::{
+    CheckPolicy, CompareUsers, ComparedUsers, IdentifyHome, MatchBucket, PutUsers, SentKey, SentUser, Target, UsersPut,
+};
+use crate::mirror::account::{SentPolicy, TranslatePolicy, TranslatedPolicy};
 use crate::mirror::check::{check_bucket, check_user};
 
 /// Maximum number of concurrent changes in one call. They share syncs of the log.
@@ -45,6 +50,27 @@ pub struct MirrorReceiver {
 impl MirrorReceiver {
     pub fn new(metadata: MetadataClient, secrets: Arc<SecretBox>, translate_policy: TranslatePolicy) -> Self {
         Self { metadata, secrets, translate_policy }
+    }
+
+    /// Records the lineage of the region, and makes it the home of the users of a removed region that it was restored
+    /// from. It writes nothing if both are done.
+    pub async fn identify_home(&self, region: &str, identify: IdentifyHome) -> Result<()> {
+        require_level(&self.metadata, Level(4)).await?;
+        let IdentifyHome { founded_ms } = identify;
+        let home = self.home(region).await?;
+        let lineage = HomeLineageRecord { cluster: home, region: region.to_owned(), founded_ms };
+        let read = move |view: &dyn MetadataView| {
+            let recorded: Option<HomeLineageRecord> = record(view, &SystemSpace.home_lineage(&home))?;
+            Ok((recorded.as_ref() == Some(&lineage), region::query::predecessor(view, &lineage)?.is_some()))
+        };
+        let (is_recorded, has_predecessor) = self.metadata.read(Route::System, read).await?;
+        if has_predecessor || !is_recorded {
+            self.decide(SystemChange::IdentifyHome { home, founded_ms }).await?;
+        }
+        if has_predecessor {
+            tracing::info!(target: "onggi::audit", region, "a restored region took over the users of its original");
+        }
+        Ok(())
     }
 
     /// Users who are missing on the page are forgotten here before the answer is sent.
@@ -121,6 +147,7 @@ impl MirrorReceiver {
             return Ok(Some(problem));
         }
         let SentUser { number, digest, .. } = user;
+        self.free_number(from, number, user.name.clone()).await?;
         let name = user.name.clone();
         let read = move |view: &dyn MetadataView| lasting_clash(view, from.home, number, &name, digest);
         let outcome = match self.metadata.read(Route::System, read).await? {
@@ -140,6 +167,21 @@ impl MirrorReceiver {
         }
     }
 
+    /// A home that was restored or rolled back gives out numbers again. The user who had the number before does not
+    /// exist there, and must not keep its keys here.
+    async fn free_number(&self, from: HomeRevision, number: UserId, name: String) -> Result<()> {
+        let is_reused = move |view: &dyn MetadataView| {
+            let Some((_, known)) = region::query::mirrored_users(view, &from.home, number.0..=number.0)?.pop() else {
+                return Ok(false);
+            };
+            Ok(account::query::user(view, known.user)?.is_some_and(|user| user.name != name && !user.admin))
+        };
+        if self.metadata.read(Route::System, is_reused).await? {
+            self.decide(SystemChange::ForgetUser { from, number }).await?;
+        }
+        Ok(())
+    }
+
     fn sealed(&self, user: SentUser) -> Result<MirroredUser> {
         let SentUser { number, name, enabled, quota_bytes, password, keys, digest } = user;
         let seal = |key: SentKey| {
@@ -152,40 +194,60 @@ impl MirrorReceiver {
     }
 
     /// Creates the bucket if it is missing. If the policy cannot be translated, the bucket gets the other settings and
-    /// no policy, and the call fails, so that it is made again.
+    /// what the policy denies, and the call fails, so that it is made again.
     pub async fn match_bucket(&self, region: &str, matched: MatchBucket) -> Result<()> {
         check_bucket(&matched).map_err(conflict)?;
         let home = self.home(region).await?;
-        let MatchBucket { target, location, mut settings } = matched;
+        let MatchBucket { target, location, settings } = matched;
+        let user = self.owner(home, &target).await?;
+        let bucket = self.bucket(user, target.bucket.clone(), location).await?;
+        let (policy, problem) = match self.policy(home, user, target.bucket, settings.policy).await {
+            Ok(policy) => {
+                let problem = policy.problem.clone().map(policy_replaced);
+                (policy, problem)
+            }
+            Err(error) if error.kind() == ErrorKind::Conflict => (TranslatedPolicy::none(), Some(error)),
+            Err(error) => return Err(error),
+        };
+        self.set(user, bucket, MirroredSettings { policy: policy.document, ..settings }, policy.level).await?;
+        problem.map_or(Ok(()), Err)
+    }
+
+    pub async fn check_policy(&self, region: &str, check: CheckPolicy) -> Result<()> {
+        let home = self.home(region).await?;
+        let user = self.owner(home, &check.target).await?;
+        let policy = self.policy(home, user, check.target.bucket, check.policy).await?;
+        policy.problem.map(policy_replaced).map_or(Ok(()), Err)
+    }
+
+    /// Returns the owner of the target. `Conflict`: no user of this name came from `home`.
+    async fn owner(&self, home: ClusterId, target: &Target) -> Result<UserId> {
         let name = target.owner.clone();
         let read = self.metadata.read(Route::System, move |view| {
             let Some(user) = account::query::user_by_name(view, &name)? else { return Ok(None) };
             let its_home = region::query::home_of(view, user.id)?;
             Ok(Some((user.id, its_home)))
         });
-        let user = match read.await? {
-            Some((user, Some(its_home))) if its_home == home => user,
-            Some(_) => return Err(conflict(format!("user {} is not an account of the calling region", target.owner))),
-            None => return Err(conflict(format!("there is no user {} here", target.owner))),
-        };
-        let bucket = self.bucket(user, target.bucket.clone(), location).await?;
-        let sent = SentPolicy { document: std::mem::take(&mut settings.policy), bucket: target.bucket, owner: user };
-        let problem = match self.policy(home, sent).await {
-            Ok(policy) => {
-                settings.policy = policy;
-                None
-            }
-            Err(error) if error.kind() == ErrorKind::Conflict => Some(error),
-            Err(error) => return Err(error),
-        };
-        self.set(user, bucket, settings).await?;
-        problem.map_or(Ok(()), Err)
+        match read.await? {
+            Some((user, Some(its_home))) if its_home == home => Ok(user),
+            Some(_) => Err(conflict(format!("user {} is not an account of the calling region", target.owner))),
+            None => Err(conflict(format!("there is no user {} here", target.owner))),
+        }
     }
 
-    async fn policy(&self, home: ClusterId, sent: SentPolicy) -> Result<String> {
-        if sent.document.is_empty() {
-            return Ok(String::new());
+    async fn policy(
+        &self,
+        home: ClusterId,
+        owner: UserId,
+        bucket: String,
+        document: String,
+    ) -> Result<TranslatedPolicy> {
+        if document.is_empty() {
+            return Ok(TranslatedPolicy::none());
         }
+        // Before level 4, no command stores a replicated policy at another level than the first.
+        let level_max = if self.metadata.reaches(Level(4)).await { self.metadata.level() } else { Level::FIRST };
+        let sent = SentPolicy { document, bucket, owner, level_max };
         let translate = self.translate_policy;
         let read = self.metadata.read(Route::System, move |view| {
             translate(&sent, &|number| crate::mirror::account::user_here(view, &home, number))
@@ -193,7 +255,7 @@ impl MirrorReceiver {
         read.await
     }
 
-    async fn set(&self, user: UserId, bucket: BucketId, settings: MirroredSettings) -> Result<()> {
+    async fn set(&self, user: UserId, bucket: BucketId, settings: MirroredSettings, policy_level: Level) -> Result<()> {
         let (owner, digest) = (user.key_of(bucket), crate::mirror::account::digest(&settings));
         let read = move |view: &dyn MetadataView| record(view, &BucketSpace::new(owner, bucket).mirrored());
         let told: Option<MirroredBucketRecord> = self.metadata.read(Route::Owner(owner), read).await?;
@@ -206,7 +268,12 @@ impl MirrorReceiver {
         if has_rules {
             self.decide(mark(false)).await?;
         }
-        let change = OwnerChange::MirrorBucket(MirrorBucket { bucket, settings, digest });
+        let mirror = MirrorBucket { bucket, settings, digest };
+        let change = if policy_level == Level::FIRST {
+            OwnerChange::MirrorBucket(mirror)
+        } else {
+            OwnerChange::MirrorBucketAtLevel { mirror, policy_level }
+        };
         match self.metadata.commit(Change::Owner { owner, change }).await? {
             Outcome::Done if has_rules => self.decide(mark(true)).await,
             Outcome::Done => Ok(()),
@@ -275,8 +342,15 @@ fn conflict(problem: impl Into<String>) -> Error {
     Error::new(ErrorKind::Conflict, problem.into())
 }
 
+fn policy_replaced(problem: String) -> Error {
+    RegionFault::PolicyReplaced.into_error(problem)
+}
+
 fn refused(outcome: &Outcome) -> Error {
     match outcome {
+        Outcome::Refused(refusal @ Refusal::StaleAccounts) => {
+            RegionFault::StaleAccounts.into_error(refusal.to_string())
+        }
         Outcome::Refused(refusal) => conflict(refusal.to_string()),
         other => conflict(format!("unexpected outcome: {other:?}")),
     }

@@ -9,15 +9,14 @@ use std::time::Duration;
 
 use onggi_cluster::client::{MetadataClient, Route};
 use onggi_cluster::{Error, ErrorKind, Result};
-use onggi_metadata::account;
 use onggi_metadata::command::Change;
 use onggi_metadata::field::Field;
 use onggi_metadata::id::UserId;
-use onggi_metadata::outcome::Refusal;
 use onggi_metadata::region::{self, AccountsReport, MirrorDigest, RegionAccountsRecord};
 use onggi_metadata::secret_box::SecretBox;
 use onggi_metadata::system_change::SystemChange;
 use onggi_metadata::view::MetadataView;
+use onggi_metadata::{account, backup};
 use onggi_storage_engine::format::{Encoder, Record};
 use onggi_storage_engine::jobs::record_failure;
 use sha2::{Digest, Sha256};
@@ -25,8 +24,9 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::fault::RegionFault;
 use crate::link::{RegionCall, RegionLink, RegionMethod};
-use crate::message::{CompareUsers, ComparedUsers, PutUsers, UsersPut};
+use crate::message::{CompareUsers, ComparedUsers, IdentifyHome, PutUsers, UsersPut};
 use crate::mirror::account::Account;
 
 /// Interval for checking the system group while it changes all the time.
@@ -34,6 +34,12 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// Interval for comparing all users again. Until then, a deleted key works in a region that was rolled back.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The same for a region that runs an older release, which writes to its Raft log for every comparison.
+const OLDER_RELEASE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Interval for telling a region the lineage of this cluster. The answer also shows whether the region was upgraded.
+const IDENTIFY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -173,6 +179,9 @@ pub struct AccountSync {
     pause: Duration,
     /// When to check again if nothing changes before.
     due: Option<Instant>,
+    /// When the region last answered `IdentifyHome`. `None`: it has not since the last failure.
+    identified_at: Option<Instant>,
+    is_older_release: bool,
 }
 
 /// Users with consecutive numbers, as they are compared.
@@ -201,7 +210,16 @@ struct LeftOut {
 impl AccountSync {
     pub fn new(agreement: u64) -> Self {
         let (now, confirmed) = (Instant::now(), HashMap::new());
-        Self { agreement, confirmed, rests_until: now, compares_at: None, pause: PAUSE_MIN, due: None }
+        Self {
+            agreement,
+            confirmed,
+            rests_until: now,
+            compares_at: None,
+            pause: PAUSE_MIN,
+            due: None,
+            identified_at: None,
+            is_older_release: false,
+        }
     }
 
     /// Returns whether there is something to send, and whether it is time to do so.
@@ -230,6 +248,10 @@ impl AccountSync {
         if self.compares_at.take_if(|at| *at <= begun).is_some() {
             self.confirmed.clear();
         }
+        // The names may belong to users of a cluster that this one has just been restored from.
+        if accounts.report.left_out_count > 0 && self.confirmed.is_empty() {
+            self.identified_at = None;
+        }
         let sent = if accounts.report.told == HELD_BACK {
             self.confirmed.clear();
             offer_nothing(sender, region).await
@@ -240,11 +262,14 @@ impl AccountSync {
         let report = match sent {
             Ok(()) => {
                 self.rests_until = now + progress.reading * READING_SHARE;
-                self.compares_at.get_or_insert(now + sender.compare_interval.max(begun.elapsed() * READING_SHARE));
+                let interval_min = if self.is_older_release { OLDER_RELEASE_INTERVAL } else { Duration::ZERO };
+                let interval = sender.compare_interval.max(interval_min);
+                self.compares_at.get_or_insert(now + interval.max(begun.elapsed() * READING_SHARE));
                 self.pause = PAUSE_MIN;
                 progress.into_report()
             }
             Err(error) => {
+                self.identified_at = None;
                 self.rests_until = now + self.pause;
                 self.pause = (self.pause * 2).min(PAUSE_MAX);
                 if is_rolled_back(sender, &error, progress.revision).await {
@@ -264,7 +289,26 @@ impl AccountSync {
         self
     }
 
+    /// Tells the region the lineage of this cluster, unless it has heard it lately.
+    async fn identify(&mut self, sender: &MirrorSender, region: &str) -> Result<()> {
+        if self.identified_at.is_some_and(|at| at.elapsed() < IDENTIFY_INTERVAL) {
+            return Ok(());
+        }
+        let root = sender.metadata.read(Route::System, |view| account::query::user(view, UserId::ROOT)).await?;
+        let root = root.ok_or_else(|| Error::new(ErrorKind::Unavailable, "the cluster is starting"))?;
+        let head = IdentifyHome { founded_ms: root.created_ms }.to_bytes();
+        let call = RegionCall { method: RegionMethod::IdentifyHome, head, body: None };
+        self.is_older_release = match sender.link.call(region, call).await {
+            Ok(_) => false,
+            Err(error) if RegionFault::UnknownMethod.is_cause_of(&error) => true,
+            Err(error) => return Err(error),
+        };
+        self.identified_at = Some(Instant::now());
+        Ok(())
+    }
+
     async fn send_pages(&mut self, sender: &MirrorSender, region: &str, progress: &mut Progress) -> Result<()> {
+        self.identify(sender, region).await?;
         for number in 0.. {
             let begun = Instant::now();
             let page = sender.metadata.read(Route::System, move |view| Page::read(view, number)).await?;
@@ -294,8 +338,7 @@ async fn offer_nothing(sender: &MirrorSender, region: &str) -> Result<()> {
 /// Returns whether the region has heard a revision that this cluster has not reached. `offered` may also be refused
 /// because another node has sent a later one meanwhile.
 async fn is_rolled_back(sender: &MirrorSender, error: &Error, offered: Option<u64>) -> bool {
-    // Between regions, a refusal travels only as its text.
-    if error.kind() != ErrorKind::Conflict || error.to_string() != Refusal::StaleAccounts.to_string() {
+    if !RegionFault::StaleAccounts.is_cause_of(error) {
         return false;
     }
     let Some(offered) = offered else { return true };
@@ -374,6 +417,10 @@ async fn call<R: Record>(
 
 impl Page {
     fn read(view: &dyn MetadataView, number: u64) -> Result<Self> {
+        // The region would forget the users who have not been restored yet.
+        if backup::restore(view)?.is_some() {
+            return Err(Error::new(ErrorKind::Unavailable, "a backup is being restored in this cluster"));
+        }
         let first = number * PAGE_NUMBERS;
         let last_user = account::query::cluster(view)?.map_or(0, |cluster| cluster.last_user);
         let mut users = Vec::new();

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use crate::marks::MARKS_LEVEL;
 use crate::region_test::*;
-use crate::{RegionComparison, Verdict};
+use crate::{RegionComparison, RegionFault, Verdict};
 
 /// Sends calls to one of several regions, which stand for the states of one region.
 #[derive(Default)]
@@ -28,7 +28,7 @@ impl RegionLink for Switch {
     fn call(&self, region: &str, call: RegionCall) -> BoxFuture<'static, Result<Bytes>> {
         let is_new = matches!(call.method, RegionMethod::ReadMarks | RegionMethod::LeaveMark);
         if is_new && self.is_old_release.load(Ordering::Relaxed) {
-            return Box::pin(async { Err(Error::new(ErrorKind::Unavailable, "this release has no such call")) });
+            return Box::pin(async { Err(RegionFault::UnknownMethod.into_error("unknown")) });
         }
         let diverted = if call.method == RegionMethod::PutVersions { self.diverts_to.lock().take() } else { None };
         diverted.or_else(|| self.current.lock().clone()).expect("is turned to a region").call(region, call)
@@ -164,6 +164,9 @@ async fn an_older_release_gets_versions_and_is_checked_once_it_is_upgraded() {
     assert_eq!(verdicts(here, &switch).await, [Verdict::Unknown("the region runs an older release".to_owned())]);
 
     switch.is_old_release.store(false, Ordering::Relaxed);
+    let is_intact = verdicts(here, &switch).await == [Verdict::Intact];
+    let marks_so_far = marks(here).await;
+    assert!(!is_intact || marks_so_far.is_marked() || marks_so_far.pending.is_some(), "it is intact without a mark");
     until("no mark is left", async || marks(here).await.is_marked()).await;
     assert_eq!(verdicts(here, &switch).await, [Verdict::Intact]);
 

@@ -13,9 +13,11 @@ use onggi_metadata::view::MetadataView;
 use onggi_storage_engine::format::Record;
 use parking_lot::Mutex;
 
+use crate::fault::RegionFault;
 use crate::link::{RegionCall, RegionLink, RegionMethod};
 use crate::message::{MatchBucket, Target};
 use crate::mirror::account::digest;
+use crate::policy::denials;
 use crate::sender::recipient::Backoff;
 use crate::sender::{Bucket, Place};
 
@@ -73,14 +75,22 @@ impl Owner {
 /// Cheap to clone.
 #[derive(Clone, Default)]
 pub struct BucketSettings {
-    told: Arc<Mutex<HashMap<Place, SettingsResult>>>,
+    told: Arc<Mutex<HashMap<Place, LastAttempt>>>,
     backoff: Backoff,
+}
+
+struct LastAttempt {
+    /// Another agreement may be with another cluster of the same name.
+    agreement: u64,
+    digest: MirrorDigest,
+    result: SettingsResult,
 }
 
 #[derive(Clone, PartialEq)]
 enum SettingsResult {
-    /// Confirmed under this agreement. Another agreement may be with another cluster of the same name.
-    Confirmed(u64, MirrorDigest),
+    Confirmed,
+    /// The destination has the other settings, and denies at least what the policy denies.
+    PolicyReplaced,
     Refused(String),
 }
 
@@ -96,9 +106,11 @@ pub struct MirroredBucket<'a> {
 
 impl BucketSettings {
     /// Sends the settings, unless the destination has confirmed the same ones before. Returns `true` if it has just
-    /// confirmed them.
+    /// stored them.
     pub async fn send(&self, link: &dyn RegionLink, mirrored: MirroredBucket<'_>) -> bool {
-        if self.is_confirmed(&mirrored) || !self.backoff.is_due(mirrored.place) {
+        // Changed settings do not wait for the pause after a refusal, because they may deny more.
+        let before = self.result(&mirrored);
+        if before == Some(SettingsResult::Confirmed) || (before.is_some() && !self.backoff.is_due(mirrored.place)) {
             return false;
         }
         let MirroredBucket { place, owner_name, location, settings, destination, agreement } = mirrored;
@@ -108,32 +120,49 @@ impl BucketSettings {
             settings: settings.clone(),
         };
         let call = RegionCall { method: RegionMethod::MatchBucket, head: matched.to_bytes(), body: None };
-        let now = match link.call(&destination.region, call).await {
+        let result = match link.call(&destination.region, call).await {
             Ok(_) => {
                 self.backoff.goes_on(place);
-                SettingsResult::Confirmed(agreement, digest(settings))
+                SettingsResult::Confirmed
             }
             Err(error) => {
                 self.backoff.pause(place);
-                SettingsResult::Refused(error.to_string())
+                if RegionFault::PolicyReplaced.is_cause_of(&error) {
+                    SettingsResult::PolicyReplaced
+                } else {
+                    SettingsResult::Refused(error.to_string())
+                }
             }
         };
-        let is_confirmed = matches!(now, SettingsResult::Confirmed(..));
-        self.with(|told| told.insert(place, now));
-        is_confirmed
+        let is_stored = !matches!(result, SettingsResult::Refused(_)) && before.as_ref() != Some(&result);
+        self.with(|told| told.insert(place, LastAttempt { agreement, digest: digest(settings), result }));
+        is_stored
+    }
+
+    /// Returns `None` if these settings have not been sent under this agreement.
+    fn result(&self, mirrored: &MirroredBucket<'_>) -> Option<SettingsResult> {
+        let digest = digest(mirrored.settings);
+        let is_current = |last: &&LastAttempt| last.agreement == mirrored.agreement && last.digest == digest;
+        self.with(|told| told.get(&mirrored.place).filter(is_current).map(|last| last.result.clone()))
     }
 
     /// Returns whether the destination has confirmed these settings.
     pub fn is_confirmed(&self, mirrored: &MirroredBucket<'_>) -> bool {
-        let confirmed = SettingsResult::Confirmed(mirrored.agreement, digest(mirrored.settings));
-        self.with(|told| told.get(&mirrored.place) == Some(&confirmed))
+        self.result(mirrored) == Some(SettingsResult::Confirmed)
+    }
+
+    /// Returns whether the policy denies something that the destination is not known to deny.
+    pub fn lacks_denials(&self, mirrored: &MirroredBucket<'_>) -> bool {
+        let is_stored =
+            matches!(self.result(mirrored), Some(SettingsResult::Confirmed | SettingsResult::PolicyReplaced));
+        !is_stored && denials(&mirrored.settings.policy).is_some()
     }
 
     /// Returns why the settings were refused.
     pub fn refusal(&self, place: Place) -> Option<String> {
-        self.with(|told| match told.get(&place) {
-            Some(SettingsResult::Refused(refusal)) => Some(refusal.clone()),
-            _ => None,
+        self.with(|told| match &told.get(&place)?.result {
+            SettingsResult::Refused(refusal) => Some(refusal.clone()),
+            SettingsResult::Confirmed | SettingsResult::PolicyReplaced => None,
         })
     }
 
@@ -146,7 +175,7 @@ impl BucketSettings {
         self.with(|told| told.retain(|(bucket, _), _| buckets.contains(bucket)));
     }
 
-    fn with<T>(&self, change: impl FnOnce(&mut HashMap<Place, SettingsResult>) -> T) -> T {
+    fn with<T>(&self, change: impl FnOnce(&mut HashMap<Place, LastAttempt>) -> T) -> T {
         change(&mut self.told.lock())
     }
 }

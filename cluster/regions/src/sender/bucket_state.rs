@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use onggi_cluster::Result;
 use onggi_cluster::client::Route;
-use onggi_metadata::bucket::{self, BucketPolicyRecord, BucketRecord};
+use onggi_metadata::bucket::{self, BucketRecord};
 use onggi_metadata::command::Change;
 use onggi_metadata::id::{BucketId, UserId};
 use onggi_metadata::key::BucketSpace;
@@ -16,6 +16,7 @@ use onggi_metadata::system_change::SystemChange;
 use onggi_metadata::view::{MetadataView, record};
 use parking_lot::Mutex;
 
+use crate::policy::sent_policy;
 use crate::sender::bucket_list::{BucketList, Owner};
 use crate::sender::recipient::Recipient;
 use crate::sender::rows::Rows;
@@ -50,7 +51,7 @@ impl BucketState {
             let settings = MirroredSettings {
                 tags: record.tags.clone(),
                 cors: record.cors.clone(),
-                policy: bucket::query::bucket_policy(view, owner, bucket)?.map_or_else(String::new, followed),
+                policy: bucket::query::bucket_policy(view, owner, bucket)?.map_or_else(String::new, sent_policy),
                 lifecycle: lifecycle::query::lifecycle(view, owner, bucket)?.unwrap_or_default(),
             };
             Ok(Some((record, settings, destinations(view, BucketSpace::new(owner, bucket))?)))
@@ -106,13 +107,6 @@ fn destinations(view: &dyn MetadataView, space: BucketSpace) -> Result<BTreeMap<
         Ok((number, backlog))
     };
     counts.into_iter().map(backlog).collect()
-}
-
-/// Returns the policy to replicate. It is empty if public access is blocked here, because the other region must not
-/// grant it either.
-fn followed(access: BucketPolicyRecord) -> String {
-    let is_restricted = access.public_access_block.is_some_and(|block| block.restrict_public_buckets);
-    if is_restricted { String::new() } else { access.document }
 }
 
 // The changes that the destinations of rules lack, as last seen by the sender. This is for metrics, and the outbox is
@@ -196,20 +190,5 @@ impl Outbox {
             }
         }
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use onggi_metadata::bucket::{BucketPolicyRecord, PublicAccessBlock};
-
-    use crate::sender::bucket_state::followed;
-
-    #[test]
-    fn a_policy_that_is_restricted_here_opens_nothing_there() {
-        let access = BucketPolicyRecord { document: "{}".to_owned(), ..BucketPolicyRecord::default() };
-        assert_eq!(followed(access.clone()), "{}");
-        let block = PublicAccessBlock { restrict_public_buckets: true, ..PublicAccessBlock::default() };
-        assert_eq!(followed(BucketPolicyRecord { public_access_block: Some(block), ..access }), "");
     }
 }

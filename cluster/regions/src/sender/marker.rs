@@ -31,6 +31,9 @@ use crate::sender::{Bucket, RegionSender};
 /// Interval for reading the mark of a destination.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The interval grows to this length while the region runs an older release, which logs each call as a failure.
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(60);
+
 /// Calls for one mark. A lost answer takes two more, and a rollback one.
 const ATTEMPTS_MAX: usize = 5;
 
@@ -45,9 +48,15 @@ struct MarkQueue {
     turn: Semaphore,
     /// Rows that wait for the next mark. The pages and large versions in progress bound them.
     waiting: Mutex<Vec<DeliveredRow>>,
-    checks_at: Mutex<Instant>,
+    schedule: Mutex<CheckSchedule>,
     /// The region has answered that it cannot keep marks.
     is_unsupported: AtomicBool,
+}
+
+#[derive(Default)]
+struct CheckSchedule {
+    /// When the last check began, and how long the next one waits.
+    last: Option<(Instant, Duration)>,
 }
 
 /// A row whose version the destination has accepted.
@@ -78,11 +87,23 @@ impl MarkQueues {
         let new = || MarkQueue {
             turn: Semaphore::new(1),
             waiting: Mutex::default(),
-            checks_at: Mutex::new(Instant::now()),
+            schedule: Mutex::default(),
             is_unsupported: AtomicBool::new(false),
         };
         let mut queues = self.0.lock();
         queues.entry(bucket).or_default().entry(destination.clone()).or_insert_with(|| Arc::new(new())).clone()
+    }
+}
+
+impl CheckSchedule {
+    fn take_due(&mut self, is_unsupported: bool) -> bool {
+        let interval = match self.last {
+            Some((at, interval)) if at.elapsed() < interval => return false,
+            Some((_, interval)) if is_unsupported => (interval * 2).min(CHECK_INTERVAL_MAX),
+            _ => CHECK_INTERVAL,
+        };
+        self.last = Some((Instant::now(), interval));
+        true
     }
 }
 
@@ -137,13 +158,7 @@ impl Marker {
 
     /// Returns whether it is time for `check`, and if so, not again within the interval.
     pub fn take_due_check(&self) -> bool {
-        let now = Instant::now();
-        let mut checks_at = self.queue.checks_at.lock();
-        let is_due = *checks_at <= now;
-        if is_due {
-            *checks_at = now + CHECK_INTERVAL;
-        }
-        is_due
+        self.queue.schedule.lock().take_due(self.queue.is_unsupported.load(Ordering::Relaxed))
     }
 
     /// Compares the marks of both sides. It writes nothing if they agree and nothing was delivered lately.
@@ -269,7 +284,11 @@ impl Marker {
         let region = &self.destination.region;
         if found.sequence == 0 {
             // This is also the planned result of replacing a lost region.
-            tracing::info!(bucket, region, "the destination is new or has lost its data; its versions are sent again");
+            tracing::info!(
+                bucket,
+                region,
+                "the destination was deleted or replaced; it is filled again as long as the bucket has a rule for it"
+            );
         } else if found.sequence < expected {
             tracing::warn!(bucket, region, "the destination was rolled back; the versions that it lost are sent again");
         } else {
@@ -297,5 +316,25 @@ impl Marker {
     fn space(&self) -> BucketSpace {
         let (user, bucket) = self.bucket;
         BucketSpace::new(user.key_of(bucket), bucket)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_older_release_is_asked_ever_less_often_until_it_is_upgraded() {
+        let mut schedule = CheckSchedule::default();
+        assert!(schedule.take_due(false));
+        let mut intervals = Vec::new();
+        for is_unsupported in [true, true, true, true, true, false, false] {
+            let begun = Instant::now();
+            while !schedule.take_due(is_unsupported) {
+                tokio::time::advance(Duration::from_secs(1)).await;
+            }
+            intervals.push(begun.elapsed().as_secs());
+        }
+        assert_eq!(intervals, [5, 10, 20, 40, 60, 60, 5]);
     }
 }

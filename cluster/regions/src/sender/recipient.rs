@@ -98,6 +98,13 @@ impl Recipient<'_> {
             self.settle(Vec::new(), format!("the region `{}` is paused", self.backlog.region())).await?;
             return Ok(false);
         }
+        if self.mirrored().is_some_and(|mirrored| self.sender.settings.lacks_denials(&mirrored)) {
+            if let Some(refusal) = self.sender.settings.refusal(self.place) {
+                self.settle(Vec::new(), format!("versions wait until the region has the policy's Deny: {refusal}"))
+                    .await?;
+            }
+            return Ok(false);
+        }
         let backoff = &self.sender.backoff;
         if backoff.is_asked(self.place)
             && let Some(destination) = self.backlog.destination.as_ref().filter(|known| !known.region.is_empty())

@@ -1,30 +1,134 @@
 //! Translates the policy of a bucket in another region, so that it has the same meaning here.
-//! Invariant: if a user cannot be translated, the whole policy is refused. A Deny without this user would grant access.
+//! Invariant: a policy that cannot be translated exactly allows nothing here, and denies at least what it denies there.
 
 use std::slice;
 
 use onggi_cluster::id::UserId;
 use onggi_cluster::{Error, ErrorKind, Result};
-use onggi_regions::SentPolicy;
+use onggi_regions::{SentPolicy, TranslatedPolicy};
 use onggi_storage_engine::format::Level;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::Policy;
 use super::document::BUCKET_ARN;
-use super::pins::Pinned;
+use super::pins::{Pinned, TEAM_ARN};
 use crate::BucketName;
 use crate::access::principal::{account_id, parse_account_id};
 
-/// `here` returns the local user for a user of the other region.
-pub fn translate(sent: &SentPolicy, here: &dyn Fn(UserId) -> Result<UserId>) -> Result<String> {
+/// Returns the local user for a user of the other region.
+type LocalUser<'a> = &'a dyn Fn(UserId) -> Result<UserId>;
+
+/// The beginnings of the variables that stand for the number of a user, in lower case.
+const NUMBER_VARIABLES: [&str; 4] =
+    ["${aws:principala", "${aws:resourceaccount", "${aws:userid", "${s3:resourceaccount"];
+
+pub fn translate(sent: &SentPolicy, here: &dyn Fn(UserId) -> Result<UserId>) -> Result<TranslatedPolicy> {
+    let pinned = Pinned::of_stored(&sent.document);
+    let policy: Value = serde_json::from_str(pinned.document).map_err(not_taken)?;
+    let exact = if pinned.has_pins() {
+        Err(not_taken("it names IAM users, roles or teams, which stay in their region"))
+    } else {
+        translate_exactly(policy.clone(), sent, here)
+    };
+    match exact {
+        Err(problem) if problem.kind() == ErrorKind::Conflict => {
+            let denials = translate_denials(policy, &pinned, sent, here)?;
+            Ok(TranslatedPolicy { problem: Some(problem.to_string()), ..denials })
+        }
+        exact => exact,
+    }
+}
+
+/// Returns a policy of the Deny statements alone. Each of them is widened until it can be translated.
+fn translate_denials(
+    mut policy: Value,
+    pinned: &Pinned<'_>,
+    sent: &SentPolicy,
+    here: LocalUser<'_>,
+) -> Result<TranslatedPolicy> {
+    let statements = values(policy.get_mut("Statement")).to_vec();
+    let translate_statements = |statements: &[Value]| {
+        let mut policy = policy.clone();
+        policy["Statement"] = statements.into();
+        if_possible(translate_exactly(policy, sent, here))
+    };
+    let everything = [format!("{BUCKET_ARN}{}", sent.bucket), format!("{BUCKET_ARN}{}/*", sent.bucket)];
+    let deny_all = json!({"Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": everything});
+    let mut denials = Vec::new();
+    for statement in statements.into_iter().filter(|statement| statement["Effect"] == "Deny") {
+        let Some(statement) = without_foreign_principals(statement, pinned, here)? else { continue };
+        let unconditional = without(statement.clone(), "Condition");
+        let mut on_everything = without(unconditional.clone(), "NotResource");
+        on_everything["Resource"] = everything.to_vec().into();
+        let mut narrowest = deny_all.clone();
+        for candidate in [statement, unconditional, on_everything] {
+            if translate_statements(slice::from_ref(&candidate))?.is_some() {
+                narrowest = candidate;
+                break;
+            }
+        }
+        denials.push(narrowest);
+    }
+    if denials.is_empty() {
+        return Ok(TranslatedPolicy::none());
+    }
+    // Together, the statements may exceed a limit.
+    match translate_statements(&denials)? {
+        Some(translated) => Ok(translated),
+        None => translate_exactly(json!({"Statement": [deny_all]}), sent, here),
+    }
+}
+
+/// Removes the principals of a Deny that do not exist here, and so send no requests. A team is the exception: its members
+/// may exist, so everybody is denied in its place. Returns `None` if the statement then applies to nobody.
+fn without_foreign_principals(mut statement: Value, pinned: &Pinned<'_>, here: LocalUser<'_>) -> Result<Option<Value>> {
+    let is_except = statement.get("NotPrincipal").is_some();
+    let element = if is_except { "NotPrincipal" } else { "Principal" };
+    let Some(named) = statement.get_mut(element).and_then(|principal| principal.get_mut("AWS")) else {
+        return Ok(Some(statement));
+    };
+    let mut kept = Vec::new();
+    let mut names_team = false;
+    for text in values(Some(&mut *named)).iter().filter_map(Value::as_str) {
+        if text.starts_with(TEAM_ARN) {
+            names_team = true;
+        } else if pinned.id_of(text).is_none() && if_possible(translate_principal(text, here))?.is_some() {
+            kept.push(text.to_owned());
+        }
+    }
+    let denies_everybody = if is_except { kept.is_empty() } else { names_team };
+    if denies_everybody {
+        statement = without(statement, element);
+        statement["Principal"] = "*".into();
+    } else if kept.is_empty() {
+        return Ok(None);
+    } else {
+        *named = kept.into();
+    }
+    Ok(Some(statement))
+}
+
+fn without(mut statement: Value, element: &str) -> Value {
+    if let Some(elements) = statement.as_object_mut() {
+        elements.remove(element);
+    }
+    statement
+}
+
+/// Returns `None` for what cannot be translated, and passes on other errors.
+fn if_possible<T>(translated: Result<T>) -> Result<Option<T>> {
+    match translated {
+        Err(error) if error.kind() == ErrorKind::Conflict => Ok(None),
+        other => other.map(Some),
+    }
+}
+
+fn translate_exactly(mut policy: Value, sent: &SentPolicy, here: LocalUser<'_>) -> Result<TranslatedPolicy> {
     // In a key or a condition, the variable would have the number of another user.
-    if sent.document.to_ascii_lowercase().contains("${aws:principala") {
+    let folded = policy.to_string().to_ascii_lowercase();
+    if NUMBER_VARIABLES.iter().any(|variable| folded.contains(variable)) {
         return Err(not_taken("it has a variable with the number of a user"));
     }
-    if Pinned::of_stored(&sent.document).has_pins() {
-        return Err(not_taken("it names IAM users, roles or teams, which stay in their region"));
-    }
-    let mut policy: Value = serde_json::from_str(&sent.document).map_err(not_taken)?;
     for statement in values(policy.get_mut("Statement")) {
         for element in ["Principal", "NotPrincipal"] {
             let named = statement.get_mut(element).and_then(|principal| principal.get_mut("AWS"));
@@ -37,7 +141,9 @@ pub fn translate(sent: &SentPolicy, here: &dyn Fn(UserId) -> Result<UserId>) -> 
         let keys = operators.into_iter().flat_map(|all| all.values_mut()).filter_map(Value::as_object_mut).flatten();
         for (key, values) in keys {
             match key.to_ascii_lowercase().as_str() {
-                "aws:principalaccount" => translate_texts(Some(values), |text| translate_account(text, here))?,
+                "aws:principalaccount" | "aws:resourceaccount" | "aws:userid" | "s3:resourceaccount" => {
+                    translate_texts(Some(values), |text| translate_account(text, here))?
+                }
                 "aws:principalarn" => translate_texts(Some(values), |text| translate_arn(text, here))?,
                 _ => {}
             }
@@ -45,9 +151,15 @@ pub fn translate(sent: &SentPolicy, here: &dyn Fn(UserId) -> Result<UserId>) -> 
     }
     let document = policy.to_string();
     let bucket = BucketName::parse(&sent.bucket).map_err(not_taken)?;
-    // It is stored without a level of its own.
-    Policy::parse_stored(&document, &bucket, Level::FIRST).map_err(not_taken)?;
-    Ok(document)
+    // A higher level than that of the original would let wildcards allow more actions, and that level is not known.
+    let mut level = Level::FIRST;
+    while let Err(fault) = Policy::parse_stored(&document, &bucket, level) {
+        if level >= sent.level_max {
+            return Err(not_taken(fault));
+        }
+        level = Level(level.0 + 1);
+    }
+    Ok(TranslatedPolicy { document, level, problem: None })
 }
 
 /// Translates `*`, `NUMBER` or `arn:aws:iam::NUMBER:WHO`.
@@ -115,15 +227,80 @@ mod tests {
 
     /// Translates a policy of the bucket `jars`. Its owner is user 2 there and user 12 here; user 3 there is user 2
     /// here.
-    fn check(statement: &Value, expected: Expect) {
-        let document = json!({"Statement": statement}).to_string();
-        let sent = SentPolicy { document, bucket: "pots".to_owned(), owner: UserId(12) };
+    fn translate_at(level_max: Level, document: String) -> TranslatedPolicy {
+        let sent = SentPolicy { document, bucket: "pots".to_owned(), owner: UserId(12), level_max };
         let here = |number: UserId| match number.0 {
             2 => Ok(UserId(12)),
             3 => Ok(UserId(2)),
             other => Err(not_taken(format!("nobody is {other}"))),
         };
-        expected.assert_eq(&translate(&sent, &here).unwrap_or_else(|error| error.to_string()));
+        translate(&sent, &here).unwrap()
+    }
+
+    fn check(statement: &Value, expected: Expect) {
+        let translated = translate_at(Level::NEWEST, json!({"Statement": statement}).to_string());
+        expected.assert_eq(&translated.problem.unwrap_or(translated.document));
+    }
+
+    fn deny_get(element: &str, principal: &Value) -> Value {
+        json!({"Effect": "Deny", element: principal, "Action": "s3:GetObject", "Resource": "arn:aws:s3:::pots/*"})
+    }
+
+    fn deny_get_if(condition: &Value) -> Value {
+        let mut statement = deny_get("Principal", &json!("*"));
+        statement["Condition"] = condition.clone();
+        statement
+    }
+
+    /// Returns what remains of a statement beside an Allow, in a policy that cannot be translated exactly.
+    fn replacement(level_max: Level, statement: &Value, pins: &str) -> Value {
+        let policy = json!({"Statement": [allow(&json!("*")), statement]});
+        let translated = translate_at(level_max, format!("{policy}{pins}"));
+        assert!(translated.problem.is_some() && translated.level <= level_max, "{translated:?}");
+        serde_json::from_str(&translated.document).map_or(json!([]), |policy: Value| policy["Statement"].clone())
+    }
+
+    #[test]
+    fn a_policy_is_stored_at_the_lowest_level_that_has_its_keys() {
+        for (key, level) in [("aws:Referer", 1), ("s3:object-lock-mode", 3), ("s3:if-match", 4)] {
+            let statement = deny_get_if(&json!({"Null": {key: "true"}}));
+            let translated = translate_at(Level::NEWEST, json!({"Statement": statement}).to_string());
+            assert_eq!((translated.level, translated.problem), (Level(level), None), "{key}");
+        }
+    }
+
+    #[test]
+    fn newer_keys_name_the_same_users() {
+        for key in ["aws:ResourceAccount", "s3:ResourceAccount", "aws:userid"] {
+            let policy = |account: &str| json!({"Statement": deny_get_if(&json!({"StringEquals": {key: account}}))});
+            let translated = translate_at(Level::NEWEST, policy("000000000002").to_string());
+            assert_eq!(translated.document, policy("000000000012").to_string());
+        }
+    }
+
+    #[test]
+    fn a_deny_loses_a_condition_that_cannot_be_translated() {
+        let everybody = json!([deny_get("Principal", &json!("*"))]);
+        assert_eq!(replacement(Level::FIRST, &deny_get_if(&json!({"Null": {"s3:if-match": "true"}})), ""), everybody);
+        let pattern = deny_get_if(&json!({"StringLike": {"aws:userid": "0*"}}));
+        assert_eq!(replacement(Level::NEWEST, &pattern, ""), everybody);
+    }
+
+    #[test]
+    fn a_deny_covers_everybody_here_whom_it_may_cover_there() {
+        let team = "arn:aws:iam:::team/cooks";
+        let identity = "arn:aws:iam::000000000002:user/app";
+        let pins = format!("\0{team} 9\n{identity} AIDA1\n");
+        let replace =
+            |element, named: Value| replacement(Level::NEWEST, &deny_get(element, &json!({"AWS": named})), &pins);
+        let everybody = json!([deny_get("Principal", &json!("*"))]);
+        assert_eq!(replace("Principal", json!([team, "000000000003"])), everybody);
+        assert_eq!(replace("NotPrincipal", json!([team, identity])), everybody);
+        assert_eq!(replace("Principal", json!([identity, "000000000004"])), json!([]));
+        for element in ["Principal", "NotPrincipal"] {
+            let remaining = json!([deny_get(element, &json!({"AWS": ["000000000002"]}))]);
+            assert_eq!(replace(element, json!([identity, "000000000003", "000000000004"])), remaining);
+        }
     }
 
     fn allow(principal: &Value) -> Value {
