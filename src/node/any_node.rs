@@ -150,6 +150,9 @@ impl Api for WebPort {
         if clock.is_far_off() && !is_for_operators {
             return unavailable(&clock::warning(clock).unwrap_or_default(), id);
         }
+        if !is_for_operators {
+            self.roster.wait_for_reopening().await;
+        }
         match self.roster.serving().filter(|node| is_for_operators || node.has_place()) {
             Some(node) => node.web.handle(request, id, connection).await,
             None => self.not_yet(id),

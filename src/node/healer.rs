@@ -213,11 +213,10 @@ impl Healer {
         }
         let reopen =
             |why: String, fault| Some(Idle { why: format!("it is being opened again: {why}"), fault: Some(fault) });
-        let has_journal = node.cluster.engine().disk().health().has_journal();
         match poison.cause().zip(poison.fault()) {
             Some((cause, DiskFault::Shortage)) => return reopen(cause.to_string(), DiskFault::Shortage),
-            // Without a journal it could not be opened, whereas now it serves the reads that no other disk can.
-            Some((_, DiskFault::NoSpace)) if !has_journal && !has_space_to_open(node).await => return None,
+            // While it stays open, it serves the reads that no other disk can.
+            Some((_, DiskFault::NoSpace)) if !can_be_reopened(node).await => return None,
             Some((cause, DiskFault::NoSpace)) => return reopen(cause.to_string(), DiskFault::NoSpace),
             _ => {}
         }
@@ -339,4 +338,9 @@ impl Healer {
 async fn has_space_to_open(node: &Arc<LocalNode>) -> bool {
     let cluster = node.cluster.clone();
     spawn_blocking(move || cluster.engine().has_space_to_open()).await.unwrap_or(false)
+}
+
+async fn can_be_reopened(node: &Arc<LocalNode>) -> bool {
+    let cluster = node.cluster.clone();
+    spawn_blocking(move || cluster.engine().can_be_reopened()).await.unwrap_or(false)
 }

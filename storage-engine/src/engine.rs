@@ -206,6 +206,11 @@ impl StorageEngine {
         self.rocks.has_space_to_open()
     }
 
+    /// Whether the disk can be opened at all, if need be with a read-only database. Blocks.
+    pub fn can_be_reopened(&self) -> bool {
+        self.has_space_to_open() || self.rocks.can_open_with_journal()
+    }
+
     pub fn rocks_status(&self) -> RocksStatus {
         self.rocks.status()
     }

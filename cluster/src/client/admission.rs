@@ -43,9 +43,10 @@ impl Admission {
     /// owner.
     pub fn admit(&self, group: &Group, change: &Change) -> Result<()> {
         if group.is_leader() {
+            group.check_disk()?;
             // Whatever filled the disk may go on. The periodic measurement would then be too late, and a write-ahead log
             // that began at the last flush has no space of its own yet.
-            if self.disk.admit(WriteFor::Storing).is_err() && self.disk.poison().check().is_ok() {
+            if self.disk.admit(WriteFor::Storing).is_err() {
                 self.disk.refresh()?;
             }
             let write = write_for(change);

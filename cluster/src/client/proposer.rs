@@ -81,6 +81,7 @@ impl Proposer {
                 ErrorKind::OutcomeUnknown => may_have_happened = true,
                 _ => return Err(unless_known(error, may_have_happened)),
             }
+            self.routing.check_running().map_err(|stopping| unless_known(stopping, may_have_happened))?;
             if !attempts.next(self.routing.reaches_majority(group)).await {
                 return Err(unless_known(error, may_have_happened));
             }

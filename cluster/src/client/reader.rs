@@ -209,6 +209,7 @@ impl Reader {
             if !again {
                 return Err(error);
             }
+            self.routing.check_running()?;
             if !attempts.next(self.routing.reaches_majority(group)).await {
                 return Err(Error::caused_by(ErrorKind::Unavailable, format!("read group {}", group.0), error));
             }

@@ -104,6 +104,14 @@ impl Routing {
         voters.is_empty() || 2 * reached > voters.len()
     }
 
+    /// Fails once this node is stopping. A call that went on retrying would keep the disk from being opened again.
+    pub fn check_running(&self) -> Result<()> {
+        if self.groups.is_stopping() {
+            return Err(Error::new(ErrorKind::Unavailable, format!("node {} is stopping", self.node.0)));
+        }
+        Ok(())
+    }
+
     /// Whether this node decides alone, so that nothing depends on the network.
     pub fn is_sole_voter(&self, group: GroupId) -> bool {
         self.placement.now().voters(group) == [self.node]

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures::TryStreamExt;
 use futures::future::join_all;
-use onggi_storage_engine::error::ErrorKind as EngineErrorKind;
+use onggi_storage_engine::error::{Error as EngineError, ErrorKind as EngineErrorKind};
 
 use crate::client::Route;
 use crate::error::ErrorKind;
@@ -33,6 +33,38 @@ async fn acknowledged_changes_are_seen_at_once_and_after_stop_and_start() {
     create_user(&cluster, "berta").await;
     assert_eq!(user_names(&cluster).await, ["anna", "berta"]);
     cluster.stop().await;
+}
+
+fn new_user() -> Change {
+    Change::System(SystemChange::CreateUser { name: "anna".to_owned(), admin: false, quota_bytes: None })
+}
+
+/// Retries would keep the disk open, and with that delay its next opening.
+#[tokio::test(flavor = "multi_thread")]
+async fn changes_are_not_retried_on_a_stopped_node() {
+    let engine = TestEngine::new();
+    let cluster = start(&engine).await;
+    initialize(&cluster).await;
+    cluster.stop().await;
+    let error = cluster.metadata().commit(new_user()).await.unwrap_err();
+    assert_eq!((error.kind(), error.to_string().as_str()), (ErrorKind::Unavailable, "node 1 is stopping"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_that_is_refused_for_a_passing_fault_of_the_disk_is_no_internal_error() {
+    let kinds = [
+        (EngineErrorKind::Full, ErrorKind::Full),
+        (EngineErrorKind::Exhausted, ErrorKind::Overloaded),
+        (EngineErrorKind::DiskFailed, ErrorKind::Internal),
+    ];
+    for (fault, refusal) in kinds {
+        let engine = TestEngine::new();
+        let cluster = start(&engine).await;
+        initialize(&cluster).await;
+        cluster.engine().disk().poison().set(EngineError::new(fault, "write"));
+        assert_eq!(cluster.metadata().commit(new_user()).await.unwrap_err().kind(), refusal);
+        cluster.stop().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use onggi_storage_engine::disk::{Health, WriteFor};
 use onggi_storage_engine::env::spawn_blocking;
+use onggi_storage_engine::error::DiskFault;
 use onggi_storage_engine::jobs;
 use onggi_storage_engine::log_store::LogStore;
 use onggi_storage_engine::metadata_store::MetadataStore;
@@ -216,9 +217,9 @@ impl Group {
         }
     }
 
-    /// Appends a command to the log and returns the decision of `apply`. After an error of kind `NotLeader`, `Full` or
-    /// `Unavailable`, the command was not applied. After `OutcomeUnknown`, it may have been. After `Internal` it was
-    /// not, and proposals keep failing until a restart.
+    /// Appends a command to the log and returns the decision of `apply`. After an error of kind `NotLeader`, `Full`,
+    /// `Overloaded` or `Unavailable`, the command was not applied. After `OutcomeUnknown`, it may have been. After
+    /// `Internal` it was not, and proposals keep failing until a restart.
     pub async fn propose(&self, command: Bytes) -> Result<Outcome> {
         let running = self.metrics.borrow_watched().running_state.clone();
         running.map_err(|fatal| match fatal {
@@ -226,7 +227,7 @@ impl Group {
             Fatal::Stopped => Error::caused_by(ErrorKind::Unavailable, self.context("propose"), fatal),
             failed => self.failed("propose", failed),
         })?;
-        self.disk.poison().check().map_err(|failed| self.failed("propose", failed))?;
+        self.check_disk()?;
         self.disk.admit(WriteFor::Changing)?;
         if self.is_leader() && !self.majority_is_up() {
             return Err(Error::new(
@@ -248,6 +249,11 @@ impl Group {
             },
             Err(error) => Err(self.write_error("propose", error)),
         }
+    }
+
+    /// Refuses a proposal if the disk takes no more writes.
+    pub fn check_disk(&self) -> Result<()> {
+        self.disk.poison().check().map_err(|failed| self.failed("propose", failed))
     }
 
     /// Returns the index of an entry that this replica has confirmed but lacks, if its leader insists on appending
@@ -395,10 +401,17 @@ impl Group {
         Error::caused_by(ErrorKind::Internal, self.context(verb), source)
     }
 
-    /// Error for a proposal that was not applied because this replica has failed: `Unavailable` if other voters can
-    /// continue, else `Internal`.
+    /// Error for a proposal that was not applied because this replica has failed. It is `Internal` only if neither the
+    /// other voters nor opening the disk again can help.
     fn failed(&self, verb: &str, source: impl std::error::Error + Send + Sync + 'static) -> Error {
-        let kind = if self.has_other_voters() { ErrorKind::Unavailable } else { ErrorKind::Internal };
+        let poison = self.disk.poison();
+        let kind = match poison.fault() {
+            _ if self.has_other_voters() => ErrorKind::Unavailable,
+            _ if !poison.is_curable() => ErrorKind::Internal,
+            Some(DiskFault::NoSpace) if !self.disk.has_journal() => ErrorKind::Full,
+            Some(DiskFault::NoSpace | DiskFault::Shortage) => ErrorKind::Overloaded,
+            _ => ErrorKind::Internal,
+        };
         Error::caused_by(kind, self.context(verb), source)
     }
 

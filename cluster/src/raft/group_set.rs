@@ -286,7 +286,7 @@ impl GroupSet {
     }
 
     /// If true, messages of other nodes are not passed to any group.
-    pub(super) fn is_stopping(&self) -> bool {
+    pub fn is_stopping(&self) -> bool {
         self.jobs.stop_token().is_cancelled()
     }
 

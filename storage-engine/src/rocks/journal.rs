@@ -1,5 +1,5 @@
 //! Journal: takes the place of the write-ahead log while the disk has no space for RocksDB (docs/internals/storage.md).
-//! Owns: the file `journal` beside RocksDB's files, whose blocks are allocated in advance, beyond its end.
+//! Owns: the file `journal` beside RocksDB's files, whose blocks are allocated in advance.
 //! Does not own: when it is used, and moving its batches into the database (`open`).
 //!
 //! file = frame …; frame = length:4 ‖ crc:4 ‖ payload; big endian. Each checksum continues the one before it, so that the
@@ -14,10 +14,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use rustix::fs::{FallocateFlags, fallocate};
+use rustix::fs::{FallocateFlags, IFlags, fallocate, ioctl_getflags, ioctl_setflags, statfs};
 
 use super::ColumnFamily;
 use super::overlay::Change;
+use crate::env::{FileSystem, RealDisk};
 use crate::error::{Context, Error, ErrorKind, Result};
 use crate::format::{Decoder, Encoder};
 
@@ -27,6 +28,8 @@ const FRAME_HEAD_BYTES: usize = 8;
 
 /// A smaller journal is of no use.
 const BYTES_MIN: u64 = 1 << 20;
+
+const BTRFS_MAGIC: u32 = 0x9123_683E;
 
 const PUT: u8 = 0;
 const DELETE: u8 = 1;
@@ -72,12 +75,38 @@ impl Contents {
 
 /// Allocates `bytes`, or else the least that is of use. Returns the size of the journal, if it has that much.
 pub(super) fn allocate(directory: &Path, bytes: u64) -> Option<u64> {
+    let is_btrfs = statfs(directory).is_ok_and(|stat| stat.f_type as u32 == BTRFS_MAGIC);
+    // Elsewhere, as on ZFS, even a write to the file's own blocks needs free space.
+    if !is_btrfs && RealDisk.copies_on_write(directory) {
+        return None;
+    }
     let file = File::options().write(true).create(true).truncate(false).open(directory.join(NAME)).ok()?;
+    if is_btrfs {
+        exempt_from_copying(&file).ok()?;
+    }
+    // Btrfs needs free space for a write that makes the file longer.
+    let flags = if is_btrfs { FallocateFlags::empty() } else { FallocateFlags::KEEP_SIZE };
     let allocated = || file.metadata().map_or(0, |metadata| metadata.blocks() * 512);
     [bytes, BYTES_MIN].into_iter().find(|bytes| {
         // Some file systems refuse even blocks that the file has, if the disk is full. Others allocate nothing.
-        allocated() >= *bytes || fallocate(&file, FallocateFlags::KEEP_SIZE, 0, *bytes).is_ok() && allocated() >= *bytes
+        allocated() >= *bytes || fallocate(&file, flags, 0, *bytes).is_ok() && allocated() >= *bytes
     })
+}
+
+/// Does what `chattr +C` does. Btrfs ignores that for a file that is not empty.
+fn exempt_from_copying(file: &File) -> io::Result<()> {
+    let flags = ioctl_getflags(file)?;
+    if !flags.contains(IFlags::NOCOW) {
+        ioctl_setflags(file, flags | IFlags::NOCOW)?;
+    }
+    if ioctl_getflags(file)?.contains(IFlags::NOCOW) { Ok(()) } else { Err(io::ErrorKind::Unsupported.into()) }
+}
+
+/// Returns whether an empty journal can be written. If a snapshot shares its blocks, that needs free space after all.
+pub(super) fn is_writable(directory: &Path) -> bool {
+    // A zero begins no frame.
+    let write = |file: File| file.write_all_at(&[0], 0).and_then(|()| file.sync_data());
+    File::options().write(true).open(directory.join(NAME)).and_then(write).is_ok()
 }
 
 /// Empties the journal for good. Its batches must be durable in the database.

@@ -57,9 +57,8 @@ impl Rocks {
         let contents = Contents::read(path).map_err(as_damage)?;
         // Without a write-ahead log there is no database yet.
         let logs = write_ahead_logs(path)?;
-        let overwrites_in_place = || !RealDisk.copies_on_write(path);
         let allocate_journal = || {
-            let is_wanted = options.journal_bytes > 0 && overwrites_in_place();
+            let is_wanted = options.journal_bytes > 0;
             is_wanted.then(|| journal::allocate(path, options.journal_bytes)).flatten()
         };
         // Opening writes the logs to tables, and so does the first flush with the journal's batches.
@@ -70,9 +69,11 @@ impl Rocks {
             Some(_) if !has_space(path, free_bytes_needed) => Err(Error::new(ErrorKind::Full, "the disk is full")),
             _ => open_writable(path, options, &contents),
         };
+        // Votes need free space after the opening, too.
+        let advise = |error| with_advice(error, path, free_bytes_needed.saturating_add(options.writable_free_bytes));
         let (database, degraded) = match (writable, capacity) {
             (Err(error), Some(capacity)) if error.kind == ErrorKind::Full => {
-                let (database, degraded) = open_degraded(path, options, contents, capacity)?;
+                let (database, degraded) = open_degraded(path, options, contents, capacity).map_err(advise)?;
                 tracing::warn!(
                     path = %path.display(),
                     free_bytes_needed,
@@ -80,9 +81,9 @@ impl Rocks {
                 );
                 (database, Some(degraded))
             }
-            (writable, _) => (writable?, None),
+            (writable, _) => (writable.map_err(advise)?, None),
         };
-        let wants_zeros = options.rotates && degraded.is_none() && overwrites_in_place();
+        let wants_zeros = options.rotates && degraded.is_none() && !RealDisk.copies_on_write(path);
         let state = RocksState {
             database,
             poison,
@@ -107,12 +108,31 @@ impl Rocks {
         self.inner.path.as_ref().is_some_and(|path| has_space(path, self.inner.free_bytes_needed))
     }
 
+    /// Whether the database can be opened again without free space. Blocks.
+    pub(crate) fn can_open_with_journal(&self) -> bool {
+        let is_writable = || self.inner.path.as_deref().is_some_and(journal::is_writable);
+        self.is_degraded() || (self.inner.has_journal && is_writable())
+    }
+
     pub(crate) fn journal_space(&self) -> Option<JournalSpace> {
         match &self.inner.degraded {
             Some(degraded) => Some(JournalSpace::InUse(degraded.journal.free_bytes())),
             None => self.inner.has_journal.then_some(JournalSpace::Standby),
         }
     }
+}
+
+/// Adds how much to free to an error for lack of space.
+fn with_advice(error: Error, directory: &Path, free_bytes_needed: u64) -> Error {
+    if error.kind != ErrorKind::Full {
+        return error;
+    }
+    let free_bytes = RealDisk.free_bytes(directory).unwrap_or(0);
+    let advice = match free_bytes_needed.saturating_sub(free_bytes).div_ceil(1 << 20) {
+        0 => "the file system reports free space, but refuses writes: check its inodes, quota and metadata".to_owned(),
+        missing_mib => format!("the disk is too full to be opened: free {missing_mib} MiB on it"),
+    };
+    Error::new(ErrorKind::Full, advice).with_source(error)
 }
 
 fn open_writable(path: &Path, options: &RocksOptions, contents: &Contents) -> Result<Database> {

@@ -20,12 +20,21 @@ impl Disk {
     /// `None` if the test cannot mount file systems on this machine. The image is sparse: it takes the space that is
     /// written.
     pub fn new(bytes: u64) -> Option<Self> {
+        Self::formatted(bytes, Command::new("mkfs.ext4").args(["-q", "-F", "-m", "0"]))
+    }
+
+    /// Like `new`, with a file system that copies on write. It cannot lose power.
+    pub fn with_btrfs(bytes: u64) -> Option<Self> {
+        Self::formatted(bytes, Command::new("mkfs.btrfs").arg("-q"))
+    }
+
+    fn formatted(bytes: u64, mkfs: &mut Command) -> Option<Self> {
         let directory = TempDir::new().unwrap();
         let image = std::fs::File::create(directory.path().join("image")).unwrap();
         image.set_len(bytes).unwrap();
         std::fs::create_dir(directory.path().join("mount")).unwrap();
         let disk = Self { directory };
-        let made = run(Command::new("mkfs.ext4").args(["-q", "-F", "-m", "0"]).arg(disk.image()));
+        let made = run(mkfs.arg(disk.image()));
         match made.and_then(|()| disk.try_mount()) {
             Ok(()) => Some(disk),
             Err(error) => {
