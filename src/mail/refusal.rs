@@ -1,4 +1,4 @@
-//! Decides whether an answer of the mail server refuses one mail for good.
+//! Decides whether an answer of the mail server refuses one mail for good, for a while, or until an operator acts.
 //! Invariant: a mail is dropped only if the answer blames its recipient or its content. Many servers refuse the client
 //! or the sender only in their answer to the recipient or to the content, and each in words of its own.
 
@@ -48,7 +48,7 @@ const ABOUT_RECIPIENT: [&str; 10] = [
 const ABOUT_CONTENT: [&str; 7] = ["spam", "virus", "content", "too large", "too big", "size", "malware"];
 
 /// Enhanced status codes (RFC 3463) for a bad address of the sender.
-const OF_SENDER: [&str; 2] = ["5.1.7", "5.1.8"];
+const OF_SENDER: [&str; 4] = ["4.1.7", "4.1.8", "5.1.7", "5.1.8"];
 /// Enhanced status codes (RFC 3463, RFC 7505) for a bad address or mailbox of the recipient.
 const OF_RECIPIENT: [&str; 8] = ["5.1.1", "5.1.2", "5.1.3", "5.1.4", "5.1.6", "5.1.10", "5.2.1", "5.2.2"];
 /// Those for a message that is too large. All of 5.6 are about the content, too.
@@ -69,30 +69,42 @@ pub struct Refusal<'a> {
     pub text: &'a str,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// A change of the settings, here or on the server, may get the mail through.
+    Settings,
+    /// It is expected to pass, like a full mailbox.
+    Transient,
+    /// No change of the settings would get the mail through.
+    Permanent,
+}
+
 impl Refusal<'_> {
-    /// Returns whether no change of the settings, here or on the server, would get the mail through.
-    pub fn is_final(&self, sender: &str, recipient: &str) -> bool {
+    pub fn cause(&self, sender: &str, recipient: &str) -> Cause {
         // An address may contain any word.
         let text = self.text.to_lowercase().replace(&recipient.to_lowercase(), "");
         let says = |phrases: &[&str]| phrases.iter().any(|phrase| text.contains(phrase));
         let status = text.split(|c: char| !c.is_ascii_digit() && c != '.').find(|word| is_status(word)).unwrap_or("");
         let is_about_us = self.code == 530 || says(&ABOUT_US) || text.contains(&sender.to_lowercase());
-        if self.code < 500 || is_about_us || OF_SENDER.contains(&status) {
-            return false;
+        if is_about_us || OF_SENDER.contains(&status) {
+            return Cause::Settings;
+        }
+        if self.code < 500 {
+            return Cause::Transient;
         }
         let blames_recipient =
             OF_RECIPIENT.contains(&status) || (!status.starts_with("5.7.") && says(&ABOUT_RECIPIENT));
         let blames_content = OF_SIZE.contains(&status) || status.starts_with("5.6.") || says(&ABOUT_CONTENT);
         match self.stage {
-            Stage::Recipient => blames_recipient,
-            Stage::Data => false,
-            Stage::Content => blames_recipient || blames_content,
+            Stage::Recipient if blames_recipient => Cause::Permanent,
+            Stage::Content if blames_recipient || blames_content => Cause::Permanent,
+            Stage::Recipient | Stage::Data | Stage::Content => Cause::Settings,
         }
     }
 }
 
 fn is_status(word: &str) -> bool {
-    word.starts_with("5.") && word.split('.').count() == 3
+    (word.starts_with("4.") || word.starts_with("5.")) && word.split('.').count() == 3
 }
 
 #[cfg(test)]
@@ -100,8 +112,8 @@ mod tests {
     use super::Stage::{Content, Data, Recipient};
     use super::*;
 
-    fn is_final((stage, code, text): (Stage, u16, &str)) -> bool {
-        Refusal { stage, code, text }.is_final("onggi@example.com", "sender@relay.example")
+    fn cause((stage, code, text): (Stage, u16, &str)) -> Cause {
+        Refusal { stage, code, text }.cause("onggi@example.com", "sender@relay.example")
     }
 
     #[test]
@@ -119,7 +131,7 @@ mod tests {
             (Content, 554, "5.2.0 STOREDRV.Submission.Exception:OutboundSpamException"),
             (Content, 554, "5.2.2 mailbox full; STOREDRV.Submission.Exception:QuotaExceededException"),
             (Recipient, 550, "Administrative prohibition"),
-            (Recipient, 452, "4.2.2 the mailbox is full"),
+            (Recipient, 450, "4.1.8 Domain not found"),
             (Data, 554, "5.5.1 no valid recipients"),
             (Content, 554, "Message rejected: Email address is not verified."),
             (Content, 554, "5.2.252 SendAsDenied; the user may not use this mailbox"),
@@ -129,8 +141,9 @@ mod tests {
             (Content, 554, "Transaction failed"),
         ];
         for answer in answers {
-            assert!(!is_final(answer), "{answer:?}");
+            assert_eq!(cause(answer), Cause::Settings, "{answer:?}");
         }
+        assert_eq!(cause((Recipient, 452, "4.2.2 the mailbox is full")), Cause::Transient);
     }
 
     #[test]
@@ -147,7 +160,7 @@ mod tests {
             (Content, 552, "5.3.4 no room"),
         ];
         for answer in answers {
-            assert!(is_final(answer), "{answer:?}");
+            assert_eq!(cause(answer), Cause::Permanent, "{answer:?}");
         }
     }
 }

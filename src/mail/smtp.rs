@@ -22,7 +22,7 @@ use tokio::time::timeout;
 
 use crate::MailAddress;
 use crate::letter::{LINK_PAGE, Letter};
-use crate::refusal::{Refusal, Stage};
+use crate::refusal::{Cause, Refusal, Stage};
 
 // The library has a time limit only for connecting.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(20);
@@ -39,7 +39,9 @@ const QUIT_TIME_MAX: Duration = Duration::from_secs(1);
 pub enum Failure {
     /// The server takes no mail at all: it is down, or refuses TLS, the password or the sender.
     Server(String),
-    /// This mail may be taken later, or once an operator has mended the settings.
+    /// This mail may be taken once an operator has mended the settings.
+    Held(String),
+    /// This mail may be taken later.
     Deferred(String),
     Refused(String),
 }
@@ -90,9 +92,13 @@ impl Smtp {
         // Any answer from here on may be about this mail alone, which must not hold up the others.
         let text = error.to_string();
         let refusal = error.status().map(|code| Refusal { stage, code: u16::from(code), text: &text });
-        let is_refused = refusal.is_some_and(|refusal| refusal.is_final(self.from.email.as_ref(), &to.text()));
+        let cause = refusal.map(|refusal| refusal.cause(self.from.email.as_ref(), &to.text()));
         let why = about(&to.text(), &text);
-        Err(if is_refused { Failure::Refused(why) } else { Failure::Deferred(why) })
+        Err(match cause {
+            Some(Cause::Permanent) => Failure::Refused(why),
+            Some(Cause::Settings) => Failure::Held(why),
+            Some(Cause::Transient) | None => Failure::Deferred(why),
+        })
     }
 
     fn message(&self, to: &MailAddress, letter: Letter, id: &str) -> Result<Vec<u8>, String> {

@@ -113,6 +113,13 @@ pub struct QueuedMailRecord {
     pub problem: Option<String>,
 }
 
+impl QueuedMailRecord {
+    /// Returns whether the mail is given up if the server defers it once more.
+    pub fn is_at_last_attempt(&self) -> bool {
+        self.deferrals >= outbox::DEFERRALS_MAX
+    }
+}
+
 /// A token bucket for the mail of one kind to one user.
 #[derive(Clone, Debug, Default, PartialEq, Field, Record)]
 #[record("mail budget record")]
@@ -151,6 +158,9 @@ pub enum MailResult {
     Deferred(String),
     #[tag(3)]
     Refused(String),
+    /// From level 4 on: like `Deferred`, but never given up, because an operator can mend the cause.
+    #[tag(4)]
+    Held(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Field)]

@@ -139,7 +139,9 @@ async fn tell_at_once(mail: &MailService, admins: &[Recipient], notes: &[Note]) 
         match mail.send_notes(smtp, admin, address, notes, None, &id).await {
             Ok(()) => is_told = true,
             Err(Failure::Server(_)) => break,
-            Err(Failure::Deferred(why) | Failure::Refused(why)) => tracing::warn!(why, "an alarm was not mailed"),
+            Err(Failure::Held(why) | Failure::Deferred(why) | Failure::Refused(why)) => {
+                tracing::warn!(why, "an alarm was not mailed")
+            }
         }
     }
     is_told

@@ -13,6 +13,7 @@ use onggi_cluster::metadata::view::MetadataView;
 use onggi_mail::MailAddress;
 use onggi_mail::letter::{Note, Reader};
 use onggi_mail::smtp::{Failure, Smtp};
+use onggi_storage_engine::format::Level;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -73,7 +74,9 @@ impl MailService {
         let id = format!("{:x}", fresh::random());
         match timeout(TEST_TIME_MAX, smtp.send(to, reader.letter(&[Note::Test], None), &id)).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(Failure::Server(why) | Failure::Deferred(why) | Failure::Refused(why))) => Err(why),
+            Ok(Err(Failure::Server(why) | Failure::Held(why) | Failure::Deferred(why) | Failure::Refused(why))) => {
+                Err(why)
+            }
             Err(_) => Err(format!("{}: no response within {} s", smtp.server(), TEST_TIME_MAX.as_secs())),
         }
     }
@@ -118,7 +121,16 @@ impl MailService {
                 None => MailResult::Obsolete,
                 Some((recipient, address)) => match self.send(smtp, &mail, &recipient, &address).await {
                     Ok(()) => MailResult::Sent,
-                    Err(Failure::Deferred(why)) => MailResult::Deferred(why),
+                    Err(Failure::Held(why)) if self.metadata.level() >= Level(4) => {
+                        tracing::warn!(why, "the mail server does not take a mail, which waits until that is mended");
+                        MailResult::Held(why)
+                    }
+                    Err(Failure::Held(why) | Failure::Deferred(why)) => {
+                        if mail.is_at_last_attempt() {
+                            tracing::warn!(why, "a mail is given up, because the server has deferred it for four days");
+                        }
+                        MailResult::Deferred(why)
+                    }
                     Err(Failure::Refused(why)) => {
                         tracing::warn!(why, "the mail server has refused a mail");
                         MailResult::Refused(why)

@@ -221,6 +221,20 @@ fn a_deferred_mail_is_tried_for_four_days() {
 }
 
 #[test]
+fn a_held_mail_is_never_given_up() {
+    let mut group = group();
+    mention(&mut group, "ben");
+    let held = std::iter::repeat_n(MailResult::Held("554".to_owned()), 30 * 24);
+    for result in held.chain([MailResult::Deferred("452".to_owned()), MailResult::Sent]) {
+        let mail = queued(&group, MailKind::Mentions).unwrap();
+        group.time_ms = mail.due_ms;
+        settle(&mut group, &mail, result);
+    }
+    let state = query::mail_state(&group.records).unwrap();
+    assert_eq!((group.time_ms / HOUR_MS / 24, state.sent, state.refused), (29, 1, 0));
+}
+
+#[test]
 fn admins_hear_once_of_each_change_of_an_alarm() {
     let mut group = group();
     set_address(&mut group, UserId::ROOT, "root@example.com");

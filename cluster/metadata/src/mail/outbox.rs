@@ -23,7 +23,9 @@ const BURST: u64 = 3;
 const BURST_OF_ALARMS: u64 = 10;
 
 /// The pause doubles up to an hour, so a mail is given up after four days (RFC 5321 §4.5.4.1).
-const DEFERRALS_MAX: u32 = 105;
+pub(super) const DEFERRALS_MAX: u32 = 105;
+/// After so many deferrals, the pause has reached an hour.
+const DOUBLINGS_MAX: u32 = 10;
 const FIRST_RETRY_MS: u64 = 15_000;
 
 const REFUSALS_MAX: usize = 20;
@@ -92,11 +94,15 @@ pub(super) fn settle(
     let (to, kind) = (mail.to, mail.kind);
     let key = SystemSpace.queued_mail(to, kind.number());
     count(draft, &mail, result)?;
-    if let MailResult::Deferred(problem) = result
-        && mail.deferrals < DEFERRALS_MAX
-    {
-        mail.due_ms = draft.time_ms + (FIRST_RETRY_MS << mail.deferrals.min(10)).min(HOUR_MS);
-        mail.deferrals += 1;
+    let retry = match result {
+        MailResult::Deferred(problem) if !mail.is_at_last_attempt() => Some((problem, mail.deferrals + 1)),
+        // The time for which a mail was held does not count towards the four days.
+        MailResult::Held(problem) => Some((problem, DOUBLINGS_MAX.min(mail.deferrals + 1))),
+        MailResult::Sent | MailResult::Obsolete | MailResult::Deferred(_) | MailResult::Refused(_) => None,
+    };
+    if let Some((problem, deferrals)) = retry {
+        mail.due_ms = draft.time_ms + (FIRST_RETRY_MS << mail.deferrals.min(DOUBLINGS_MAX)).min(HOUR_MS);
+        mail.deferrals = deferrals;
         mail.problem = Some(problem.clone());
         draft.put(key, &mail);
         return Ok(());
@@ -123,7 +129,8 @@ fn count(draft: &mut Draft<'_>, mail: &QueuedMailRecord, result: &MailResult) ->
     match result {
         MailResult::Obsolete => return Ok(()),
         MailResult::Sent => state.sent += 1,
-        MailResult::Deferred(_) if mail.deferrals < DEFERRALS_MAX => {}
+        MailResult::Held(_) => {}
+        MailResult::Deferred(_) if !mail.is_at_last_attempt() => {}
         MailResult::Deferred(problem) | MailResult::Refused(problem) => {
             state.refused += 1;
             if state.refusals.len() >= REFUSALS_MAX {
