@@ -31,6 +31,7 @@ pub async fn list(client: &DriveClient, json: bool) -> Result<()> {
     }
     let row = |transfer: &Value| {
         let state = match transfer["reason"].as_str() {
+            Some(_) if transfer["no_space"] == true => say!("failed: {}", "실패: {}", why_not(transfer)),
             Some(reason) => pick(format!("failed: {reason}"), format!("실패: {}", why_not(transfer))),
             None if transfer["state"] == "copying" => bar(transfer),
             None => state_in_words(&text(&transfer["state"])).to_owned(),
@@ -66,6 +67,9 @@ async fn all(client: &DriveClient) -> Result<Vec<Value>> {
 }
 
 fn bar(transfer: &Value) -> String {
+    if transfer["no_space"] == true {
+        return pick("waiting: the server's disks are full", "대기 중: 서버의 디스크가 가득 찼습니다").to_owned();
+    }
     let number = |field: &str| transfer[field].as_u64().unwrap_or(0);
     let bar = progress::bar(number("bytes_done"), number("bytes"));
     say!("{bar} {} of {} files", "{bar} 파일 {1}개 중 {0}개", number("files_done"), number("files"))
@@ -118,6 +122,7 @@ fn why_not(transfer: &Value) -> &'static str {
             "it was deleted, or one of the users was deleted or disabled",
             "폴더가 삭제되었거나, 사용자가 삭제 또는 중지되었습니다",
         ),
+        Some(_) if transfer["no_space"] == true => pick("the server's disks are full", "서버의 디스크가 가득 찼습니다"),
         Some(_) => pick(
             "the transfer has failed; the server's log has the cause",
             "넘기기에 실패했습니다. 원인은 서버 로그에 있습니다",

@@ -59,6 +59,9 @@ pub enum TransferState {
     Stopping(TransferEnd),
     #[tag(5)]
     Ended(TransferEnd),
+    /// From level 4 on: like `Copying`, between an attempt that found the disks full and the next one.
+    #[tag(6)]
+    WaitingForSpace,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Field)]
@@ -79,11 +82,19 @@ pub enum TransferEnd {
     Gone,
     #[tag(7)]
     Failed,
+    /// From level 4 on: the disks stayed full.
+    #[tag(8)]
+    NoSpace,
 }
 
 impl TransferState {
     pub fn is_running(self) -> bool {
-        matches!(self, Self::Copying | Self::Switching | Self::Stopping(_))
+        self.is_copying() || matches!(self, Self::Switching | Self::Stopping(_))
+    }
+
+    /// Returns whether the transfer has begun, and has not sealed its source.
+    pub fn is_copying(self) -> bool {
+        matches!(self, Self::Copying | Self::WaitingForSpace)
     }
 
     pub fn has_ended(self) -> bool {

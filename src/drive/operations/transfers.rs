@@ -41,6 +41,9 @@ pub struct TransferJson {
     state: &'static str,
     /// Why it has failed: `quota_exceeded`, `grown` (beyond the offer), `gone` (the folder or a user) or `other`.
     reason: Option<String>,
+    /// Whether the server's disks are full: a transfer that is `copying` waits for space, and one that has `failed` has
+    /// waited too long.
+    no_space: bool,
     files: u64,
     files_done: u64,
     /// With all revisions.
@@ -143,7 +146,7 @@ impl TransferJson {
     fn new(actor: &Actor, Transfer { record, from, to, copied }: Transfer) -> Self {
         let (state, reason) = match record.state {
             TransferState::Offered => ("offered", None),
-            TransferState::Copying => ("copying", None),
+            TransferState::Copying | TransferState::WaitingForSpace => ("copying", None),
             TransferState::Switching => ("switching", None),
             TransferState::Stopping(_) => ("stopping", None),
             TransferState::Ended(TransferEnd::Done) => ("done", None),
@@ -152,7 +155,7 @@ impl TransferJson {
             TransferState::Ended(TransferEnd::QuotaExceeded) => ("failed", Some("quota_exceeded")),
             TransferState::Ended(TransferEnd::Grown) => ("failed", Some("grown")),
             TransferState::Ended(TransferEnd::Gone) => ("failed", Some("gone")),
-            TransferState::Ended(TransferEnd::Failed) => ("failed", Some("other")),
+            TransferState::Ended(TransferEnd::Failed | TransferEnd::NoSpace) => ("failed", Some("other")),
         };
         Self {
             id: format!("{:016x}", record.id),
@@ -162,6 +165,10 @@ impl TransferJson {
             incoming: record.to == actor.user(),
             state,
             reason: reason.map(str::to_owned),
+            no_space: matches!(
+                record.state,
+                TransferState::WaitingForSpace | TransferState::Ended(TransferEnd::NoSpace)
+            ),
             files: record.totals.files.max(copied.files),
             files_done: copied.files,
             bytes: bytes_with_history(record.totals).max(bytes_with_history(copied)),

@@ -201,7 +201,7 @@ impl TransferService {
             let job = self.job_of(who, id).await?;
             let state = match job.state {
                 TransferState::Offered => TransferState::Ended(TransferEnd::Cancelled),
-                TransferState::Copying => TransferState::Stopping(TransferEnd::Cancelled),
+                state if state.is_copying() => TransferState::Stopping(TransferEnd::Cancelled),
                 _ => return Err(Error::Refused(Refusal::StaleTransfer)),
             };
             match self.answer(who, "cancel a transfer", job, state).await {
@@ -270,7 +270,9 @@ impl TransferService {
         }
         let copied = match (job.state, job.copy, &to) {
             (TransferState::Switching | TransferState::Ended(TransferEnd::Done), _, _) => job.totals,
-            (TransferState::Copying, Some(copy), Some(to)) => self.copied(to.clone(), copy).await.unwrap_or_default(),
+            (state, Some(copy), Some(to)) if state.is_copying() => {
+                self.copied(to.clone(), copy).await.unwrap_or_default()
+            }
             _ => Totals::default(),
         };
         let name_of = |user: Option<UserRecord>| user.map(|user| user.name).unwrap_or_default();

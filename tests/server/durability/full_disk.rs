@@ -3,13 +3,17 @@
 use aws_sdk_s3::Client;
 use aws_sdk_s3::error::SdkError;
 use serde_json::json;
+use tempfile::TempDir;
 
 use super::disk::{Disk, allocate, fill};
 use super::value::Piece;
 use crate::drive::client::Client as DriveClient;
 use crate::http::get;
-use crate::node::Node;
+use crate::membership::disks::Place;
+use crate::node::{Node, error_of, server};
+use crate::place::wait_until_safe;
 use crate::s3_client::patient;
+use crate::sync::machine::Machine;
 use crate::until::until;
 
 pub const BUCKET: &str = "bucket";
@@ -128,6 +132,104 @@ async fn a_node_starts_on_a_disk_without_any_space_and_keeps_the_deletes_that_it
     until("writes are accepted", async || put(&client, "probe", Piece { seed: 0, bytes: 10 }).await == 200).await;
     node.kill();
     verify(&Node::start_in(&data_dir, &FLAGS).s3_client(), stay, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_starts_on_a_full_btrfs_and_takes_deletes() {
+    let Some(disk) = Disk::with_btrfs(2 << 30) else { return };
+    let data_dir = disk.path().join("data");
+    let node = Node::start_in(&data_dir, &FLAGS);
+    let client = node.s3_client();
+    client.create_bucket().bucket(BUCKET).send().await.unwrap();
+    let pieces: Vec<_> = (1..=6).map(|seed| Piece { seed, bytes: [1, 300_000][seed as usize % 2] }).collect();
+    for piece in &pieces {
+        assert_eq!(put(&client, &key(piece), *piece).await, 200);
+    }
+    assert!(node.terminate().success());
+    fill(&disk.path().join("filler"));
+
+    let node = Node::start_in(&data_dir, &FLAGS);
+    let (gone, stay) = pieces.split_at(3);
+    for piece in gone {
+        assert_eq!(delete(&node.s3_client(), &key(piece)).await, 200);
+    }
+    node.kill();
+    verify(&Node::start_in(&data_dir, &FLAGS).s3_client(), stay, 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_start_without_a_journal_says_how_much_to_free() {
+    let Some(disk) = Disk::new(2 << 30) else { return };
+    let data_dir = disk.path().join("data");
+    let node = Node::start_in(&data_dir, &FLAGS);
+    node.s3_client().create_bucket().bucket(BUCKET).send().await.unwrap();
+    assert!(node.terminate().success());
+    std::fs::remove_file(data_dir.join("rocks/journal")).unwrap();
+    let filler = disk.path().join("filler");
+    fill(&filler);
+
+    let error = error_of(&server(&data_dir).output().unwrap());
+    let advice = error.split_once("opened: free ").and_then(|(_, rest)| rest.split_once(" MiB"));
+    let missing_mib: u64 = advice.unwrap_or_else(|| panic!("{error}")).0.parse().unwrap();
+    let filler = std::fs::File::options().write(true).open(filler).unwrap();
+    filler.set_len(filler.metadata().unwrap().len() - (missing_mib << 20)).unwrap();
+    filler.sync_all().unwrap();
+    verify(&Node::start_in(&data_dir, &FLAGS).s3_client(), &[], 0).await;
+}
+
+/// Of two voters, each is needed. The full one therefore takes every entry, and only the leader can refuse.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_with_free_space_spares_the_reserve_of_a_follower_that_it_needs() {
+    let Some(disks) = (0..2).map(|_| Disk::new(2 << 30)).collect::<Option<Vec<Disk>>>() else { return };
+    let directory = TempDir::new().unwrap();
+    let mut place = Place::new(&directory, &[]);
+    place.data_dirs = disks.iter().map(|disk| disk.path().join("data")).collect();
+    let mut command = place.command();
+    command.args(["--set", "cluster.groups=1"]);
+    let node = Node::run(command, &place.data_dirs[0]);
+    wait_until_safe(&node);
+    let client = node.s3_client();
+    patient(&client).create_bucket().bucket(BUCKET).send().await.unwrap();
+
+    let ballast = disks[1].path().join("ballast");
+    allocate(&ballast, free_bytes(&disks[1]) - (200 << 20));
+    node.wait_until("the disk with free space leads", &["group", "list"], |list| list["groups"][0]["leader"] == 1);
+    // An empty object is nothing but a log entry.
+    let empty = Piece { seed: 0, bytes: 0 };
+    until("the leader refuses objects", async || put(&client, "empty", empty).await == 507).await;
+    until("deletes are taken", async || delete(&client, "empty").await == 200).await;
+    assert_eq!(put(&client, "empty", empty).await, 507);
+    std::fs::remove_file(ballast).unwrap();
+    until("objects are taken again", async || put(&client, "empty", empty).await == 200).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transfer_says_that_it_waits_for_space_and_goes_on_when_there_is_some() {
+    let Some(disk) = Disk::new(2 << 30) else { return };
+    let node = Node::start_in(&disk.path().join("data"), &FLAGS);
+    let ana = DriveClient::of(&node, "ana").await;
+    let ben = DriveClient::of(&node, "ben").await;
+    ana.put("/plans/kiln.bin", "", &vec![7; 300_000]).await.ok();
+    let offer = ana.call("/transfers/create", json!({ "path": "/plans", "user": "ben" })).await.ok();
+    let ballast = disk.path().join("ballast");
+    allocate(&ballast, free_bytes(&disk) - (700 << 20));
+    until("writes are refused", async || ana.put("/probe", "&mode=overwrite", b"a").await.status == 503).await;
+
+    ben.call("/transfers/accept", json!({ "transfer": offer["id"] })).await.ok();
+    let machine = Machine::of(&node, "ana", "laptop");
+    until("the list says why it waits", async || {
+        let listed = machine.command().arg("transfers").output().unwrap().stdout;
+        let listed: serde_json::Value = serde_json::from_slice(&listed).unwrap();
+        listed[0]["state"] == "copying" && listed[0]["no_space"] == true
+    })
+    .await;
+    std::fs::remove_file(ballast).unwrap();
+    until("it is done", async || {
+        let transfer = ana.call("/transfers/list", json!({})).await.ok()["transfers"][0].take();
+        transfer["state"] == "done" && transfer["no_space"] == false
+    })
+    .await;
+    assert_eq!(ben.paths("/plans").await, ["/plans/kiln.bin"]);
 }
 
 async fn delete(client: &Client, key: &str) -> u16 {

@@ -9,6 +9,7 @@ use onggi_cluster::id::{EntryId, LinkId, UserId};
 use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::transfer::{self, TransferChange, TransferEnd, TransferRecord, TransferState};
 use onggi_cluster::metadata::tree::transfer::{TransferRun, TransferStep};
+use onggi_storage_engine::format::Level;
 use onggi_storage_engine::jobs::count_panic;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -87,7 +88,7 @@ impl TransferService {
                 continue;
             }
             // A transfer that may have sealed its source never waits.
-            let has_turn = job.state != TransferState::Copying
+            let has_turn = !job.state.is_copying()
                 || tasks.len() < AT_ONCE_MAX && tasks.values().all(|(from, _)| *from != job.from);
             if has_turn {
                 let start = || {
@@ -119,7 +120,8 @@ impl TransferService {
     async fn attempt(&self, id: u64, is_last: bool) -> Result<bool> {
         let job = self.drive.metadata.read_system(move |view| transfer::transfer(view, id)).await?;
         let Some(job) = job.filter(|job| job.state.is_running()) else { return Ok(false) };
-        let mut job = self.replace(TransferRecord { run: job.run + 1, ..job }).await?;
+        let state = if job.state.is_copying() { TransferState::Copying } else { job.state };
+        let mut job = self.replace(TransferRecord { run: job.run + 1, state, ..job }).await?;
         let (begun, owners) = (job.clone(), self.owners(&job).await?);
         let side = |user: UserId| Side::open(&self.drive, owners.get(&user).cloned(), run_of(&begun));
         let (from, to) = (side(job.from).await?, side(job.to).await?);
@@ -150,11 +152,17 @@ impl TransferService {
             () = Box::pin(interrupted) => Ok(()),
         };
         let Err(error) = advanced else { return Ok(true) };
-        let end = end_of(&error).or(is_last.then_some(TransferEnd::Failed));
+        let lacks_space = error.kind() == ErrorKind::Full && self.drive.metadata.level() >= Level(4);
+        let last_end = if lacks_space { TransferEnd::NoSpace } else { TransferEnd::Failed };
+        let end = end_of(&error).or(is_last.then_some(last_end));
         match end.filter(|_| !matches!(job.state, TransferState::Stopping(_))) {
             Some(end) => {
                 tracing::warn!(%error, transfer = id, "a transfer is given up");
                 self.set_state(&mut job, TransferState::Stopping(end)).await.map(|()| true)
+            }
+            None if lacks_space && job.state == TransferState::Copying => {
+                self.set_state(&mut job, TransferState::WaitingForSpace).await?;
+                Err(error)
             }
             None => Err(error),
         }
