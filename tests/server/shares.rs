@@ -104,6 +104,24 @@ async fn a_stalled_request_of_the_heaviest_user_gives_way_to_a_large_upload() {
 }
 
 #[tokio::test]
+async fn a_members_own_rate_limit_holds_in_a_team_space() {
+    let node = Node::start(&[]);
+    let drive = Client::of(&node, "ana").await;
+    let ana = Ana::of(&node).await;
+    node.admin_ok(&["space", "create", "market"]);
+    node.admin_ok(&["space", "add", "market", "ana"]);
+    let root = drive.call("/shared/list", json!({})).await.ok()["folders"][0]["root"].take();
+    let list = format!("/files/list?root={}", root.as_str().unwrap());
+    drive.call(&list, json!({})).await.ok();
+    assert_eq!(ana.s3(Method::GET, "/market--drive", b"").await.status(), StatusCode::OK);
+
+    node.admin_ok(&["user", "limit", "ana", "--requests", "1"]);
+    until("S3 refuses", async || ana.is_slowed_down("/market--drive").await).await;
+    until("the drive refuses", async || drive.call(&list, json!({})).await.status == StatusCode::TOO_MANY_REQUESTS)
+        .await;
+}
+
+#[tokio::test]
 async fn rate_limits_hold_at_each_door_and_go_with_their_subject() {
     let node = Node::start(&[]);
     let drive = Client::of(&node, "ana").await;
