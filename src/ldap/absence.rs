@@ -6,10 +6,10 @@ use futures::future::BoxFuture;
 use onggi_base::config::ldap::LdapConfig;
 
 use crate::entry::{Person, person_attributes};
-use crate::searches::{GROUP_NAME, NO_ATTRIBUTES, named_group, parts_of, with_members};
+use crate::searches::{GROUP_NAME, Groups, NO_ATTRIBUTES, named_group, names, parts_of, with_members};
 use crate::{Connection, Error, Result, dn, filter};
 
-const HAS_MEMBERS: &str = "(|(member=*)(uniqueMember=*)(memberUid=*))";
+pub const HAS_MEMBERS: &str = "(|(member=*)(uniqueMember=*)(memberUid=*))";
 const IS_GROUP: &str = "(|(objectClass=group)(objectClass=posixGroup)(objectClass=groupOfMembers)\
                         (objectClass=groupOfNames)(objectClass=groupOfUniqueNames))";
 /// Entries among which a visible person is looked for.
@@ -90,12 +90,12 @@ impl Connection {
         })
     }
 
-    /// Like `groups`, with the default filter and with nested groups.
+    /// Returns the names of the person's groups, by the default filter and with nested groups.
     pub fn groups_by_default<'a>(&'a mut self, person: &'a Person) -> BoxFuture<'a, Result<Vec<String>>> {
         Box::pin(async move {
             let config =
                 LdapConfig { group_filter: String::new(), nested_groups: true, ..self.directory.config().clone() };
-            self.groups_by(person, &config).await
+            Ok(names(&self.groups_by(person, Groups::new(), &config).await?))
         })
     }
 
@@ -109,7 +109,7 @@ impl Connection {
         Ok(self.by_name(name).await?.map(|person| person.dn).unwrap_or_default())
     }
 
-    async fn finds(&mut self, bases: Vec<String>, wanted: String) -> Result<bool> {
+    pub(crate) async fn finds(&mut self, bases: Vec<String>, wanted: String) -> Result<bool> {
         Ok(!self.search(bases, wanted, vec![NO_ATTRIBUTES.into()], 1).await?.is_empty())
     }
 }

@@ -21,7 +21,7 @@ use crate::entry::{Entry, Person};
 use crate::{Error, Result, dn, filter, transport};
 
 // Result codes (RFC 4511, appendix A).
-const SUCCESS: u32 = 0;
+pub const SUCCESS: u32 = 0;
 const SIZE_LIMIT_EXCEEDED: u32 = 4;
 const INVALID_CREDENTIALS: u32 = 49;
 const BUSY: u32 = 51;
@@ -44,6 +44,14 @@ pub struct Connection {
     server: usize,
     ldap: Ldap,
     driver: AbortHandle,
+}
+
+/// The answer to a search of one entry.
+pub(crate) struct Lookup {
+    pub entry: Option<Entry>,
+    pub code: u32,
+    /// If there is no such entry: the nearest entry above it, if the server discloses that (RFC 4511 §4.1.9).
+    pub matched_dn: String,
 }
 
 impl Directory {
@@ -160,6 +168,19 @@ impl Connection {
             }
         }
         Ok(entries)
+    }
+
+    /// Searches the entry with this DN alone. A refusal is an answer, too.
+    pub(crate) async fn look_up(&mut self, dn: &str, filter: &str, attribute: &str) -> Result<Lookup> {
+        let time_max = self.directory.config.timeout;
+        let searching = self.ldap.search(dn, Scope::Base, filter, vec![attribute.to_owned()]);
+        let answered = answer(time_max, searching).await;
+        let SearchResult(found, result) = answered.map_err(|error| self.give_up(error))?;
+        if matches!(result.rc, BUSY | UNAVAILABLE) {
+            let why = format!("the search of {} failed: {}", quoted(dn), quoted(&result.to_string()));
+            return Err(self.give_up(Error::Unreachable(why)));
+        }
+        Ok(Lookup { entry: found.into_iter().find_map(Entry::parse), code: result.rc, matched_dn: result.matched })
     }
 
     /// Makes the next connection begin with another server.

@@ -15,6 +15,12 @@ pub fn parent(dn: &str) -> &str {
     split_first(dn).1
 }
 
+/// Returns whether the entry is `base`, or lies below it.
+pub fn is_within(dn: &str, base: &str) -> bool {
+    let mut ancestors = std::iter::successors(Some(dn), |dn| Some(parent(dn))).take_while(|dn| !dn.is_empty());
+    ancestors.any(|ancestor| is_same(ancestor, base))
+}
+
 /// Returns whether the entry is named by this value of the attribute.
 pub fn is_named_by(dn: &str, attribute: &str, value: &str) -> bool {
     let wanted = format!("{attribute}={value}");
@@ -63,6 +69,10 @@ mod tests {
         assert!(is_same("UID=Ann, OU = People,dc=a", "uid=ann,ou=people,DC=A"));
         assert!(!is_same("uid=ann,dc=a", "uid=anna,dc=a"));
         assert_eq!(parent(r"cn=Kim\, Ann,ou=people"), "ou=people");
+        assert!(
+            is_within("cn=x,OU=Groups, dc=a", "ou=groups,dc=a")
+                && !is_within(r"cn=x\,ou=groups,dc=a", "ou=groups,dc=a")
+        );
         assert!(is_named_by("cn=x+UID=Ann,dc=a", "uid", "ann") && !is_named_by("cn=x,uid=ann", "uid", "ann"));
     }
 }

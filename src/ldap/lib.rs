@@ -8,12 +8,15 @@ mod connection;
 mod dn;
 mod entry;
 mod filter;
+mod hidden_groups;
 mod searches;
 mod transport;
 mod validity;
 
 pub use connection::{Connection, Directory};
 pub use entry::Person;
+pub use hidden_groups::Memberships;
+pub use searches::Group;
 
 pub type Result<T> = std::result::Result<T, Error>;
 

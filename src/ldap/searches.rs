@@ -1,6 +1,6 @@
 //! Searches for people and their groups.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, btree_map};
 
 use futures::future::BoxFuture;
 use ldap3::parse_filter;
@@ -20,6 +20,16 @@ const MEMBERS_AT_ONCE: usize = 50;
 pub const GROUP_NAME: &str = "cn";
 /// Asks for no attributes (RFC 4511 §4.5.1.8).
 pub const NO_ATTRIBUTES: &str = "1.1";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Group {
+    pub dn: String,
+    /// The values of its `cn`.
+    pub names: Vec<String>,
+}
+
+/// Groups by the `dn::key` of their DN.
+pub type Groups = BTreeMap<String, Group>;
 
 impl Connection {
     /// Takes the name as people type it.
@@ -75,47 +85,44 @@ impl Connection {
         found.pop().map(|entry| entry.into_person(config)).transpose()
     }
 
-    /// Returns all names of the person's groups, sorted.
-    pub fn groups<'a>(&'a mut self, person: &'a Person) -> BoxFuture<'a, Result<Vec<String>>> {
-        Box::pin(async move {
-            let directory = self.directory.clone();
-            self.groups_by(person, directory.config()).await
-        })
-    }
-
-    /// Each group is asked about once, so a cycle ends.
+    /// Returns the person's groups, given that they are in the `assumed` ones. Each group is asked about once, so a
+    /// cycle ends.
     pub(crate) fn groups_by<'a>(
         &'a mut self,
         person: &'a Person,
+        assumed: Groups,
         config: &'a LdapConfig,
-    ) -> BoxFuture<'a, Result<Vec<String>>> {
+    ) -> BoxFuture<'a, Result<Groups>> {
         Box::pin(async move {
-            let Some(template) = config.filter_of_groups() else { return Ok(Vec::new()) };
+            let Some(template) = config.filter_of_groups() else { return Ok(Groups::new()) };
             let mut waiting: Vec<String> =
                 person.names.iter().map(|name| filter::filled(template, name, &person.dn)).collect();
             if let Some(sid) = &person.primary_group {
                 waiting.push(filter::equal("objectSid", sid));
             }
-            let (mut seen, mut names) = (HashSet::new(), BTreeSet::new());
+            // With its name, a group would get the groups of a person who has the same name.
+            let containing = |dn: &str| config.nested_groups.then(|| filter::filled(template, dn, dn));
+            waiting.extend(assumed.values().filter_map(|group| containing(&group.dn)));
+            let mut groups = assumed;
             while !waiting.is_empty() {
                 let members = waiting.split_off(waiting.len().saturating_sub(MEMBERS_AT_ONCE));
                 let wanted = format!("(|{})", members.concat());
                 let found = self.search(config.group_bases(), wanted, vec![GROUP_NAME.into()], GROUPS_MAX + 1).await?;
-                for group in found {
-                    if seen.insert(dn::key(&group.dn)) && config.nested_groups {
-                        // With its name, a group would get the groups of a person who has the same name.
-                        waiting.push(filter::filled(template, &group.dn, &group.dn));
+                for entry in found {
+                    if let btree_map::Entry::Vacant(vacant) = groups.entry(dn::key(&entry.dn)) {
+                        waiting.extend(containing(&entry.dn));
+                        let names = entry.texts(GROUP_NAME).map(String::from).collect();
+                        vacant.insert(Group { dn: entry.dn, names });
                     }
-                    names.extend(group.texts(GROUP_NAME).map(String::from));
                 }
-                if seen.len() > GROUPS_MAX {
+                if groups.len() > GROUPS_MAX {
                     let dn = quoted(&person.dn);
                     return Err(Error::Unusable(format!(
                         "{dn} is in over {GROUPS_MAX} groups: narrow `ldap.group_base`"
                     )));
                 }
             }
-            Ok(names.into_iter().collect())
+            Ok(groups)
         })
     }
 
@@ -151,6 +158,12 @@ impl Connection {
             Ok(())
         })
     }
+}
+
+/// Returns all names of the groups, sorted.
+pub fn names(groups: &Groups) -> Vec<String> {
+    let names: BTreeSet<&String> = groups.values().flat_map(|group| &group.names).collect();
+    names.into_iter().cloned().collect()
 }
 
 /// Returns `None` if nobody can have the name.

@@ -53,6 +53,10 @@ const KOREAN: &[(&str, &str)] = &[
     ),
     ("OnggiFilesReplaced", "손상된 파일을 온전한 사본으로 바꿨습니다. 로그에 나오는 디스크를 점검하세요."),
     ("OnggiMailStuck", "15분 넘게 보내지 못한 메일이 있습니다. `onggi admin mail status`로 원인을 확인하세요."),
+    (
+        "OnggiLdapGroupsHidden",
+        "디렉터리가 일부 그룹을 숨기고 있어 그 구성원을 그대로 둡니다. `ldap.bind_dn`의 읽기 권한을 확인하세요.",
+    ),
     ("OnggiAuditLost", "감사 로그의 일부 항목이 유실되었습니다. 이 장비의 로그에서 원인을 확인하세요."),
     ("OnggiJobFailed", "최근 1시간 사이에 백그라운드 작업이 실패했습니다. 이 장비의 로그에서 원인을 확인하세요."),
     ("OnggiNodeDown", "이 장비가 응답하지 않습니다. 전원과 네트워크를 확인하고, Onggi가 멈췄다면 다시 시작하세요."),

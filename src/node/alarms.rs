@@ -1,6 +1,7 @@
 //! Alarms that a machine can tell by itself, under the names of the alerts in docs/operate/examples/alerts.yaml.
 //! Does not own: those that need a history, which Prometheus has.
 
+use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use onggi_admin::message::Status;
@@ -26,6 +27,7 @@ pub struct Signs {
     pub damaged_databases: Vec<String>,
     pub replaced_files: Vec<String>,
     pub mail_late_seconds: u64,
+    pub hidden_ldap_groups: BTreeSet<String>,
 }
 
 /// Returns the urgent ones first.
@@ -72,6 +74,9 @@ pub fn firing(status: &Status, signs: &Signs) -> Vec<Alarm> {
     fire(!signs.replaced_files.is_empty(), Ticket, "OnggiFilesReplaced", &replaced);
     let stuck = "mail has waited for more than 15 minutes: `onggi admin mail status` says why";
     fire(signs.mail_late_seconds > MAIL_LATE_SECONDS_MAX, Ticket, "OnggiMailStuck", stuck);
+    let groups = Vec::from_iter(signs.hidden_ldap_groups.iter().map(String::as_str)).join(", ");
+    let hidden = format!("the directory hides groups, so nobody can leave them: let `ldap.bind_dn` read {groups}");
+    fire(!groups.is_empty(), Ticket, "OnggiLdapGroupsHidden", &hidden);
     let dropped: u64 = export::dropped().iter().filter(|(to, _)| *to != "traces").map(|(_, dropped)| dropped).sum();
     fire(
         dropped > 0,

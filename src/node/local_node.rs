@@ -175,6 +175,7 @@ impl StartingNode {
             }
             jobs.spawn("account mirror", mirror, MirrorSender::run);
             jobs.spawn("folder transfers", services.transfers.clone(), |transfers, stop| transfers.run(stop));
+            jobs.spawn("team departures", services.teams.clone(), |teams, stop| teams.finish_departures(stop));
             jobs.spawn("drive replication", drive_sync, DriveSyncJob::run);
         }
         node.has_place.store(true, Ordering::Release);

@@ -323,6 +323,13 @@ impl System for HostSystem {
             damaged_databases: self.damaged_databases(),
             replaced_files: self.damage.recent(),
             mail_late_seconds: self.roster.in_use().iter().map(|node| node.services.mail.gauges().late_seconds).sum(),
+            hidden_ldap_groups: self
+                .roster
+                .in_use()
+                .iter()
+                .filter_map(|node| node.services.ldap.as_ref())
+                .flat_map(|ldap| ldap.hidden_groups())
+                .collect(),
         };
         status.alarms = alarms::firing(&status, &signs);
         status

@@ -93,10 +93,10 @@ overlay ppolicy
 access to attrs=userPassword by * auth
 """
 
-    def start(self, hidden="") -> None:
-        """`hidden` is what the reader may not see, as in an `access to` line. A running server is restarted."""
+    def start(self, *hidden: str, access="auth") -> None:
+        """`hidden` is what the reader may not see, as in `access to` lines. A running server is restarted."""
         self.stop()
-        rules = [f"access to {hidden} by * auth"] if hidden else []
+        rules = [f"access to {what} by * {access}" for what in hidden]
         (self.folder / "slapd.conf").write_text("\n".join([self.settings, *rules, f"access to * by dn.exact={self.reader} read by * auth\n"]))
         self.launch("slapd", "-d", "none", "-f", self.folder / "slapd.conf", "-h", f"{self.url} {self.tls_url}")
 

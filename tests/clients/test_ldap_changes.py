@@ -52,6 +52,62 @@ def test_hidden_groups_take_nothing_away(tmp_path, stack, slapd):
     company.wait_for("ana", admin=False)
 
 
+def test_a_group_that_alone_is_hidden_keeps_its_members_and_its_deny(tmp_path, stack, slapd):
+    ana, ben, mia = slapd.hire("ana"), slapd.hire("ben"), slapd.hire("mia")
+    secret = slapd.add(f"ou=secret,{GROUPS}", objectClass="organizationalUnit")
+    potters = slapd.add(f"cn=potters,{secret}", objectClass="groupOfNames", cn=["potters", "contractors", "ops"], member=[ana, ben])
+    slapd.group("team-kiln", potters)
+    slapd.group("readers", ana, ben, mia)
+    company = Company(tmp_path, stack, slapd, allowed_groups="readers", team_groups="team-*", admin_groups="ops", account="root")
+    iam = company.server.endpoint.boto3("iam")
+    for group, effect in [("readers", "Allow"), ("contractors", "Deny")]:
+        iam.create_group(GroupName=group)
+        iam.put_group_policy(GroupName=group, PolicyName="all", PolicyDocument=policy({"Effect": effect, "Action": "s3:*", "Resource": "*"}))
+    assert all(company.sign_in(name).ok for name in ["ana", "ben", "mia"])
+
+    def alarms() -> list[str]:
+        return [alarm["text"] for alarm in json.loads(company.admin("--json", "status"))["alarms"] if alarm["name"] == "OnggiLdapGroupsHidden"]
+
+    entry = f"dn.exact={potters}"
+    for hidden, access in [(entry, "auth"), (entry, "none"), (f"{entry} attrs=member", "none"), (f"{entry} attrs=cn", "none"), (f"dn.subtree={secret}", "none")]:
+        slapd.start(hidden, access=access)
+        company.wait_for_log("the directory hides groups")
+        assert company.sign_in("ana").ok and company.users()["ana"]["admin"], hidden
+        assert company.members("team-kiln") == ["ana", "ben"], hidden
+        assert fails(company.minio("ana").list_buckets) and not fails(company.minio("mia").list_buckets), hidden
+    wait_until("an alarm names the groups", lambda: any("contractors, ops, team-kiln" in text for text in alarms()))
+
+    def stays_out() -> bool:
+        """A check that has begun before the removal may add him again."""
+        company.admin("team", "remove", "team-kiln", "ben")
+        company.wait_for_log("the directory hides groups")
+        return company.members("team-kiln") == ["ana"]
+
+    wait_until("a hidden group adds nobody", stays_out)
+    slapd.start()
+    slapd.change(potters, "delete", "member", ana)
+    wait_until("she has left, and he is back", lambda: company.members("team-kiln") == ["ben"])
+    slapd.tool("ldapdelete", potters, secret)
+    wait_until("a deleted group has no members", lambda: company.members("team-kiln") == [])
+    wait_until("the alarm is over", lambda: alarms() == [])
+    assert not fails(company.minio("ben").list_buckets)
+
+
+def test_groups_are_left_while_others_are_hidden(tmp_path, stack, slapd):
+    ana = slapd.hire("ana")
+    staff, deleted = slapd.group("staff", ana), slapd.group("team-deleted", ana)
+    emptied = slapd.add(f"cn=team-emptied,{GROUPS}", objectClass="posixGroup", gidNumber=7, memberUid="ana")
+    company = Company(tmp_path, stack, slapd, allowed_groups="staff,guests", team_groups="team-*")
+    assert company.sign_in("ana").ok
+    slapd.start(f"dn.exact={staff}", "attrs=uniqueMember", access="none")
+    slapd.tool("ldapdelete", deleted)
+    slapd.change(emptied, "delete", "memberUid")
+    wait_until("she has left both teams", lambda: company.members("team-deleted") == company.members("team-emptied") == [])
+    assert company.users()["ana"]["enabled"]
+    slapd.tool("ldapdelete", staff)
+    company.wait_for("ana", enabled=False)
+
+
 def test_shares_inside_a_space_end_with_the_last_group(tmp_path, stack, slapd):
     ana, _ = slapd.hire("ana"), slapd.hire("mia")
     first, second = slapd.group("team-a", ana), slapd.group("team-b")

@@ -7,6 +7,7 @@ use onggi_cluster::id::{EntryId, GrantId, LinkId, NodeId, UserId};
 use onggi_cluster::metadata::account::factor::FactorChange;
 use onggi_cluster::metadata::account::iam::{IamChange, IamKind};
 use onggi_cluster::metadata::account::person::PersonChange;
+use onggi_cluster::metadata::account::team::{self, TeamChange};
 use onggi_cluster::metadata::account::{GrantKind, GrantRecord, PasswordHash, SetPassword};
 use onggi_cluster::metadata::mail::{MailChange, MailKind};
 use onggi_cluster::metadata::membership::disk_kind::{DiskKind, DiskKindRecord};
@@ -66,6 +67,7 @@ pub async fn fill(home: &Store, other: &Store, webhook: SocketAddr) -> Owners {
         home.commit_system(SystemChange::SetPassword(set)).await;
     }
     fill_sign_ins(home, ann, ben).await;
+    fill_departures(home, ben, market).await;
     fill_mail(home, ben).await;
     fill_transfers(home, ann, ben).await;
     home.commit_system(SystemChange::SetTolerance { failures: 1 }).await;
@@ -143,6 +145,12 @@ async fn fill_sign_ins(home: &Store, ann: UserId, ben: UserId) {
         access: Vec::new(),
     };
     home.commit(ann.owner_key(), OwnerChange::CreateGrant { grant }).await;
+}
+
+/// The note stays, because the user is still in the team.
+async fn fill_departures(home: &Store, user: UserId, space: UserId) {
+    let team = home.read_system(|view| team::team_by_key(view, "sales")).await.unwrap().id;
+    home.commit_system(SystemChange::ChangeTeam(TeamChange::NoteDepartures { space, team, users: vec![user] })).await;
 }
 
 /// The mail stays in the queue, because no mail server is set.

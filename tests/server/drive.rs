@@ -7,6 +7,7 @@ mod copies;
 mod copy_range;
 mod cors;
 mod cut_short;
+mod departures;
 mod description;
 mod feed;
 mod files;

@@ -2,6 +2,7 @@
 //! Invariant: nothing stored here gives access by itself: only hashes are kept.
 
 pub(crate) mod apply;
+pub mod departure;
 pub mod factor;
 pub mod iam;
 pub mod person;

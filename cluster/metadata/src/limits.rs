@@ -164,7 +164,8 @@ static TABLE: &[Row] = &[
     row("the versions of the key", (NAMED_KEY_VERSIONS + 1) * WRAPPED_KEY_BYTES, &["RotateKey.versions"]),
     row("the encryption context", ENCRYPTION_CONTEXT_BYTES, &["SealedKey.context"]),
     // An issuer, and a subject of up to 255 characters (OpenID Connect Core 1.0 §2).
-    row("the subject", 1024, &["Vouched.subject", "LinkSubject.subject"]),
+    row("the subject", 1024, &["Vouched.subject", "LinkSubject.subject", "SetDirectoryGroups.subject"]),
+    row("the name of the directory's group", 4096, &["DirectoryGroup.dn", "DirectoryGroup.names"]),
     row("the refresh token", REFRESH_TOKEN_BYTES + SEAL_BYTES, &["Vouched.sealed_token", "EndCheck.sealed_token"]),
     row("the list of IAM groups", IAM_LINKS * IAM_NAME_BYTES, &["SetIamGroups.groups", "LeaveIamGroups.groups"]),
     row("the path of the IAM user", IAM_PATH_BYTES, &["Create.path", "IamUpdate.path"]),
@@ -250,7 +251,7 @@ static TABLE: &[Row] = &[
     row(
         "the problem",
         FOREIGN_PROBLEM_BYTES,
-        &["MailResult.Deferred", "MailResult.Refused", "ReportMailProblem.problem"],
+        &["MailResult.Deferred", "MailResult.Held", "MailResult.Refused", "ReportMailProblem.problem"],
     ),
     // A hundred users, each with a reason.
     row("the list of users that were left out", 256 << 10, &["AccountsReport.left_out"]),

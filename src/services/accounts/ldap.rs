@@ -5,6 +5,7 @@
 
 mod absence;
 mod checks;
+mod hidden_groups;
 mod link;
 mod sign_in;
 
@@ -15,7 +16,8 @@ use onggi_base::config::ldap::LdapConfig;
 use onggi_cluster::id::UserId;
 use onggi_cluster::metadata::account::UserRecord;
 use onggi_cluster::metadata::account::person::{self, DIRECTORY, PersonRecord};
-use onggi_ldap::{Connection, Directory, Person};
+use onggi_ldap::{Connection, Directory, Group, Person};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::accounts::teams::TeamService;
@@ -47,6 +49,8 @@ pub struct LdapService {
     teams: TeamService,
     running: Arc<Semaphore>,
     admitted: Arc<Semaphore>,
+    /// The groups that the last check has found hidden.
+    hidden_groups: Arc<Mutex<Vec<String>>>,
 }
 
 /// What the directory says about a person.
@@ -57,6 +61,12 @@ pub struct Profile {
     /// Those of the groups that become teams.
     pub teams: Vec<String>,
     pub verdict: Verdict,
+    /// Those of the groups that the directory hides now. They keep what they gave, but give nothing new.
+    hidden_groups: Vec<String>,
+    /// The person is in, but no group that is visible admits them.
+    is_admitted_by_hidden_group: bool,
+    /// All groups of the person, if they differ from those on record.
+    changed_groups: Option<Vec<Group>>,
     /// The directory shows no group at all, so the person's lack of groups takes nothing away.
     are_groups_hidden: bool,
     /// When the directory said so.
@@ -82,6 +92,7 @@ impl LdapService {
             metadata,
             running: Arc::new(Semaphore::new(AT_ONCE_MAX)),
             admitted: Arc::new(Semaphore::new(AT_ONCE_MAX + WAITING_MAX)),
+            hidden_groups: Arc::default(),
         })
     }
 
@@ -112,12 +123,12 @@ impl LdapService {
 
     /// Returns the person's user, if they have one.
     pub async fn user_of(&self, profile: &Profile) -> Result<Option<UserId>> {
-        Ok(self.record_of(profile).await?.map(|record| record.user))
+        Ok(self.record_of(&profile.person).await?.map(|record| record.user))
     }
 
-    async fn record_of(&self, profile: &Profile) -> Result<Option<PersonRecord>> {
-        let others = profile.person.ids.iter().map(|id| format!("{DIRECTORY}{id}"));
-        let subjects: Vec<String> = [profile.subject()].into_iter().chain(others).collect();
+    async fn record_of(&self, person: &Person) -> Result<Option<PersonRecord>> {
+        let subjects: Vec<String> =
+            [&person.id].into_iter().chain(&person.ids).map(|id| format!("{DIRECTORY}{id}")).collect();
         let read = self.metadata.read_system(move |view| {
             subjects.iter().find_map(|subject| person::person_of(view, subject).transpose()).transpose()
         });
@@ -137,6 +148,9 @@ impl LdapService {
             groups: Vec::new(),
             teams: Vec::new(),
             verdict: Verdict::Locked,
+            hidden_groups: Vec::new(),
+            is_admitted_by_hidden_group: false,
+            changed_groups: None,
             are_groups_hidden: false,
             said_ms,
         };
@@ -144,23 +158,34 @@ impl LdapService {
             return Ok(profile);
         }
         let config = self.config();
-        profile.groups = connection.groups(&profile.person).await?;
-        if profile.groups.is_empty() && admits_everybody(config) && groups_give_rights(config) {
+        let last_seen = self.last_seen(&profile.person).await;
+        let last_seen = last_seen.map_err(|error| onggi_ldap::Error::Unusable(error.to_string()))?;
+        let mut found = connection.memberships(&profile.person, &last_seen.groups).await?;
+        if found.shown.is_empty() && admits_everybody(config) && groups_give_rights(config) {
             let shows_groups = connection.shows_groups().await?;
             // They may have been hidden until a moment ago.
-            profile.groups = connection.groups(&profile.person).await?;
-            profile.are_groups_hidden = !shows_groups && profile.groups.is_empty();
+            found = connection.memberships(&profile.person, &last_seen.groups).await?;
+            profile.are_groups_hidden = !shows_groups && found.shown.is_empty();
         }
+        profile.verdict = hidden_groups::verdict(&found, last_seen.is_out, config);
+        profile.is_admitted_by_hidden_group =
+            profile.verdict != Verdict::NotAllowed && verdict_of(&found.shown, config) == Verdict::NotAllowed;
+        profile.groups = [found.shown.as_slice(), &found.hidden].concat();
         profile.teams = profile.groups.iter().filter(|group| is_named(group, &config.team_groups)).cloned().collect();
-        profile.verdict = verdict_of(&profile.groups, config);
+        profile.hidden_groups = found.hidden;
+        if found.groups != last_seen.groups {
+            profile.changed_groups = Some(found.groups);
+        }
         Ok(profile)
     }
 
     /// Takes over what the directory says about a person who is in, at each sign-in and each check. The next one
     /// repeats what fails.
     async fn follow(&self, user: UserId, profile: &Profile) {
+        self.remember_groups(user, profile).await;
         if !profile.are_groups_hidden
-            && let Err(error) = self.teams.follow_directory_groups(user, profile.teams.clone()).await
+            && let Err(error) =
+                self.teams.follow_directory_groups(user, profile.teams.clone(), profile.hidden_groups.clone()).await
         {
             tracing::warn!(user = user.0, %error, "cannot make a person's teams follow the directory");
         }

@@ -15,9 +15,10 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::system_change::SystemChange;
 use onggi_cluster::metadata::view::MetadataView;
 use onggi_storage_engine::format::Level;
+use tokio_util::sync::CancellationToken;
 
 use crate::accounts::user_name;
-use crate::drive::departure::Departure;
+use crate::drive::departure::{Departure, postponed};
 use crate::error::{Error, Result};
 use crate::metadata_access::MetadataAccess;
 
@@ -58,6 +59,11 @@ impl TeamService {
         let membership = self.metadata.read_system(move |view| team::membership(view, team, user)).await?;
         let leaving = if membership.is_some() { vec![user] } else { Vec::new() };
         self.commit_departure(team, leaving, TeamChange::RemoveFromTeam { team, user }).await
+    }
+
+    /// The job that ends the shares inside spaces that were unavailable when people left their teams.
+    pub async fn finish_departures(self, stop: CancellationToken) {
+        postponed::run(self.metadata, stop).await;
     }
 
     /// Returns all teams, in the order of their names.
@@ -104,12 +110,24 @@ impl TeamService {
     }
 
     /// Like `follow_groups`, for a directory, in which a name has no case: a group keeps its team under any spelling.
-    pub(crate) async fn follow_directory_groups(&self, user: UserId, groups: Vec<String>) -> Result<()> {
+    /// Those of the groups that are `hidden` keep the user in their teams, but add them to none.
+    pub(crate) async fn follow_directory_groups(
+        &self,
+        user: UserId,
+        groups: Vec<String>,
+        hidden: Vec<String>,
+    ) -> Result<()> {
         let read = self.metadata.read_system(move |view| {
             let mut names = Vec::new();
             for group in &groups {
                 let team = find(view, group)?.filter(|team| team.name.to_lowercase() == group.to_lowercase());
-                names.push(team.map_or_else(|| group.clone(), |team| team.name));
+                let is_member = match &team {
+                    Some(team) => team::membership(view, team.id, user)?.is_some(),
+                    None => false,
+                };
+                if is_member || !hidden.contains(group) {
+                    names.push(team.map_or_else(|| group.clone(), |team| team.name));
+                }
             }
             Ok(names)
         });

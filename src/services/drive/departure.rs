@@ -1,9 +1,14 @@
 //! Ends people's shares inside a space when they lose the space through a team (docs/files/teams.md).
-//! Owns: who loses which shares. Does not own: the change of the team or of the space's members.
+//! Owns: who loses which shares. Does not own: the change of the team or of the space's members, and what a space that
+//! is unavailable leaves for later (`postponed`).
 //! Invariant: whoever is still a member of the space, in person or through another team, keeps their shares.
 
-use std::collections::BTreeSet;
+pub(crate) mod postponed;
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures::future::join_all;
 use onggi_cluster::id::{BucketId, EntryId, UserId};
 use onggi_cluster::metadata::account::{query, team};
 use onggi_cluster::metadata::bucket;
@@ -11,22 +16,39 @@ use onggi_cluster::metadata::outcome::Refusal;
 use onggi_cluster::metadata::owner_change::OwnerChange;
 use onggi_cluster::metadata::tree::command::TreeChange;
 use onggi_cluster::metadata::tree::{self, Author};
+use onggi_storage_engine::format::Level;
+use tokio::time::{Instant, timeout_at};
 
 use super::{bucket_names, space};
 use crate::Principal;
 use crate::error::{Error, Result};
 use crate::metadata_access::MetadataAccess;
 
-/// People who are about to lose what some teams give them.
+/// How long a change of a team waits for its spaces, before and again after it.
+const WAIT_MAX: Duration = Duration::from_secs(2);
+/// Spaces whose shares are ended concurrently.
+const SPACES_AT_ONCE: usize = 32;
+
+/// People who are about to leave some teams.
 pub(crate) struct Departure {
-    metadata: MetadataAccess,
-    teams: Vec<UserId>,
+    leavers: Leavers,
     /// The teams that the people join with the same change.
     joined: Vec<UserId>,
+    spaces: Vec<NotedSpace>,
+}
+
+/// A space of which some of the teams may be members. A note outlasts its share.
+struct NotedSpace {
+    owner: Principal,
+    teams: Vec<UserId>,
+}
+
+/// People who lose what some teams give them.
+struct Leavers {
+    metadata: MetadataAccess,
+    teams: Vec<UserId>,
     /// The people, and a team that leaves a space itself.
     holders: BTreeSet<UserId>,
-    /// The spaces of which one of the teams is a member.
-    spaces: Vec<Principal>,
 }
 
 /// The member records of a space.
@@ -41,49 +63,22 @@ impl Departure {
     pub async fn from_teams(metadata: &MetadataAccess, teams: Vec<UserId>, users: Vec<UserId>) -> Result<Self> {
         let asked = teams.clone();
         let read = metadata.read_system(move |view| {
-            let mut owners = BTreeSet::new();
+            let mut teams_by_owner = BTreeMap::<UserId, Vec<UserId>>::new();
             for id in &asked {
-                let notes = team::shares(view, *id)?.into_iter();
-                owners.extend(notes.filter(|note| note.folder == EntryId::ROOT).map(|note| note.by));
+                for note in team::shares(view, *id)?.into_iter().filter(|note| note.folder == EntryId::ROOT) {
+                    teams_by_owner.entry(note.by).or_default().push(*id);
+                }
             }
             let mut spaces = Vec::new();
-            for owner in owners {
-                spaces.extend(query::user(view, owner)?.map(|space| Principal::new(space, String::new())));
+            for (owner, teams) in teams_by_owner {
+                let owner = query::user(view, owner)?.map(|space| Principal::new(space, String::new()));
+                spaces.extend(owner.map(|owner| NotedSpace { owner, teams }));
             }
             Ok(spaces)
         });
-        let noted = read.await?;
-        Self::new(metadata, teams, users, noted).await
-    }
-
-    /// The team is removed from this space.
-    pub async fn from_space(metadata: &MetadataAccess, space: &Principal, team: UserId) -> Result<Self> {
-        let mut holders = metadata.read_system(move |view| team::members(view, team, usize::MAX)).await?;
-        holders.push(team);
-        Self::new(metadata, vec![team], holders, vec![space.clone()]).await
-    }
-
-    async fn new(
-        metadata: &MetadataAccess,
-        teams: Vec<UserId>,
-        holders: Vec<UserId>,
-        noted: Vec<Principal>,
-    ) -> Result<Self> {
-        let mut spaces = Vec::new();
-        // A note outlasts its share.
-        for space in noted {
-            let members = members(metadata, &space).await?;
-            if teams.iter().any(|team| members.of_space.contains(team)) {
-                spaces.push(space);
-            }
-        }
-        Ok(Self {
-            metadata: metadata.clone(),
-            teams,
-            joined: Vec::new(),
-            holders: holders.into_iter().collect(),
-            spaces,
-        })
+        let spaces = read.await?;
+        let leavers = Leavers { metadata: metadata.clone(), teams, holders: users.into_iter().collect() };
+        Ok(Self { leavers, joined: Vec::new(), spaces })
     }
 
     /// Lets those who move between two teams of a space keep their shares.
@@ -94,23 +89,83 @@ impl Departure {
     /// Ends the shares before the change, so that an interrupted departure can be repeated. Ends them again after it,
     /// because each of two departures at once may have seen the other's team as a reason to keep them.
     pub async fn around(&self, change: impl Future<Output = Result<()>>) -> Result<()> {
-        Box::pin(self.end_shares(&self.joined)).await?;
+        let finished = Box::pin(self.end_or_postpone(self.spaces.iter().collect(), &self.joined)).await?;
         change.await?;
-        Box::pin(self.end_shares(&[])).await
+        Box::pin(self.end_or_postpone(finished, &[])).await.map(drop)
     }
 
-    async fn end_shares(&self, joining: &[UserId]) -> Result<()> {
-        for space in &self.spaces {
-            let mut members = members(&self.metadata, space).await?;
-            members.of_space.retain(|member| !self.teams.contains(member));
-            for (bucket, folder, user) in members.inside {
-                if !self.holders.contains(&user) || members.of_space.contains(&user) {
-                    continue;
+    /// Returns the spaces in which the shares have ended. Before level 4, nothing can be postponed.
+    async fn end_or_postpone<'a>(
+        &self,
+        spaces: Vec<&'a NotedSpace>,
+        joining: &[UserId],
+    ) -> Result<Vec<&'a NotedSpace>> {
+        let Leavers { metadata, holders, .. } = &self.leavers;
+        if metadata.level() < Level(4) {
+            for space in &spaces {
+                self.leavers.end_shares_if_member(&space.owner, joining).await?;
+            }
+            return Ok(spaces);
+        }
+        let deadline = Instant::now() + WAIT_MAX;
+        let mut finished = Vec::new();
+        for batch in spaces.chunks(SPACES_AT_ONCE) {
+            let mut attempts = Vec::new();
+            for space in batch {
+                attempts.push(timeout_at(deadline, self.leavers.end_shares_if_member(&space.owner, joining)));
+            }
+            for (space, attempt) in batch.iter().zip(join_all(attempts).await) {
+                if matches!(attempt, Ok(Ok(()))) {
+                    finished.push(*space);
+                } else {
+                    postponed::note(metadata, &space.owner, &space.teams, holders).await?;
                 }
-                let teams = self.metadata.read_system(move |view| team::teams_of(view, user)).await?;
-                if !teams.iter().map(|(team, _)| team).chain(joining).any(|team| members.of_space.contains(team)) {
-                    self.end_share(space, bucket, folder, user).await?;
-                }
+            }
+        }
+        Ok(finished)
+    }
+}
+
+/// Runs the `removal` of a team from a space, and ends the shares around it as `Departure::around` does. Nothing is
+/// postponed, because the removal needs the same group as the shares.
+pub(crate) async fn around_removal(
+    metadata: &MetadataAccess,
+    space: &Principal,
+    team: UserId,
+    removal: impl Future<Output = Result<()>>,
+) -> Result<()> {
+    if !members(metadata, space).await?.of_space.contains(&team) {
+        return removal.await;
+    }
+    // Afterwards, nothing shows that those who left the team earlier were members.
+    Box::pin(postponed::finish_in_space(metadata, space.user)).await?;
+    let people = metadata.read_system(move |view| team::members(view, team, usize::MAX)).await?;
+    let holders = people.into_iter().chain([team]).collect();
+    let leavers = Leavers { metadata: metadata.clone(), teams: vec![team], holders };
+    Box::pin(leavers.end_shares(space, members(metadata, space).await?, &[])).await?;
+    removal.await?;
+    Box::pin(leavers.end_shares(space, members(metadata, space).await?, &[])).await
+}
+
+impl Leavers {
+    /// Does nothing unless one of the teams is a member of the space. The record of a deleted team counts.
+    async fn end_shares_if_member(&self, space: &Principal, joining: &[UserId]) -> Result<()> {
+        let members = members(&self.metadata, space).await?;
+        if self.teams.iter().any(|team| members.of_space.contains(team)) {
+            self.end_shares(space, members, joining).await?;
+        }
+        Ok(())
+    }
+
+    async fn end_shares(&self, space: &Principal, mut members: Members, joining: &[UserId]) -> Result<()> {
+        members.of_space.retain(|member| !self.teams.contains(member));
+        for (bucket, folder, user) in members.inside {
+            if !self.holders.contains(&user) || members.of_space.contains(&user) {
+                continue;
+            }
+            let teams = self.metadata.read_system(move |view| team::teams_of(view, user)).await?;
+            if !teams.iter().map(|(team, _)| team).chain(joining).any(|team| members.of_space.contains(team)) {
+                self.end_share(space, bucket, folder, user).await?;
             }
         }
         Ok(())

@@ -40,6 +40,9 @@ pub struct PersonRecord {
     /// Stored names of the IAM groups that temporary credentials for the directory's password may have.
     #[since(level = 3)]
     pub iam_groups: Vec<String>,
+    /// The groups in which the directory last showed the person, by which a group that it hides later is noticed.
+    #[since(level = 4)]
+    pub directory_groups: Vec<DirectoryGroup>,
 }
 
 impl PersonRecord {
@@ -47,6 +50,12 @@ impl PersonRecord {
     pub fn directory_id(&self) -> Option<&str> {
         self.subject.strip_prefix(DIRECTORY)
     }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Field)]
+pub struct DirectoryGroup {
+    pub dn: String,
+    pub names: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Field)]
@@ -83,6 +92,9 @@ pub enum PersonChange {
     /// subject has another user.
     #[tag(5)]
     LinkSubject { user: UserId, subject: String },
+    /// From level 4 on. Refused unless the user belongs to this subject.
+    #[tag(6)]
+    SetDirectoryGroups { user: UserId, subject: String, groups: Vec<DirectoryGroup> },
 }
 
 /// What a check found out.
@@ -140,6 +152,14 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &PersonChange) -> Decision<O
             Ok(Outcome::Done)
         }
         PersonChange::LinkSubject { user, subject } => link(draft, *user, subject),
+        PersonChange::SetDirectoryGroups { user, subject, groups } => {
+            let person = existing(draft, *user)?;
+            if person.subject != *subject {
+                return Err(Refusal::StalePerson.into());
+            }
+            draft.put(SystemSpace.person(*user), &PersonRecord { directory_groups: groups.clone(), ..person });
+            Ok(Outcome::Done)
+        }
     }
 }
 
@@ -176,8 +196,17 @@ fn add(draft: &mut Draft<'_>, subject: &str, name: &str, quota: Option<u64>, ado
 fn attach(draft: &mut Draft<'_>, user: UserId, subject: &str) -> Decision<PersonRecord> {
     draft.put(SystemSpace.subject(subject), &user);
     raise_revision(draft)?;
-    let (subject, asked_ms, iam_groups) = (subject.to_owned(), draft.time_ms, Vec::new());
-    Ok(PersonRecord { user, subject, sealed_token: None, heard_ms: 0, asked_ms, is_out: false, step: 0, iam_groups })
+    Ok(PersonRecord {
+        user,
+        subject: subject.to_owned(),
+        sealed_token: None,
+        heard_ms: 0,
+        asked_ms: draft.time_ms,
+        is_out: false,
+        step: 0,
+        iam_groups: Vec::new(),
+        directory_groups: Vec::new(),
+    })
 }
 
 fn existing(draft: &Draft<'_>, user: UserId) -> Decision<PersonRecord> {
@@ -294,6 +323,7 @@ pub fn unchecked(view: &dyn MetadataView, since_ms: u64, limit: usize) -> Result
 mod tests {
     use super::*;
     use crate::account::query;
+    use crate::field::Level;
     use crate::system_change::SystemChange;
     use crate::test_group::TestGroup;
     use crate::testing::initialization;
@@ -396,6 +426,21 @@ mod tests {
         assert_eq!(vouch(&mut group, "old", "ann", true, LATER_MS), Outcome::Refused(Refusal::UserExists));
         assert_eq!(vouch(&mut group, "new", "ann", false, LATER_MS), Outcome::UserCreated { user: ANN });
         assert!(is_enabled(&group));
+    }
+
+    #[test]
+    fn the_groups_of_a_subject_do_not_pass_to_the_next_one() {
+        let mut group = group();
+        group.level = Level(4);
+        vouch(&mut group, "old", "ann", false, 1);
+        let groups = vec![DirectoryGroup { dn: "cn=ops".to_owned(), names: vec!["ops".to_owned()] }];
+        let set = PersonChange::SetDirectoryGroups { user: ANN, subject: "old".to_owned(), groups: groups.clone() };
+        assert_eq!(group.commit_system(SystemChange::ChangePerson(set.clone())), Outcome::Done);
+        assert_eq!(of_user(&group.records, ANN).unwrap().unwrap().directory_groups, groups);
+        let link = PersonChange::LinkSubject { user: ANN, subject: "new".to_owned() };
+        group.commit_system(SystemChange::ChangePerson(link));
+        assert_eq!(group.commit_system(SystemChange::ChangePerson(set)), Outcome::Refused(Refusal::StalePerson));
+        assert!(of_user(&group.records, ANN).unwrap().unwrap().directory_groups.is_empty());
     }
 
     #[test]

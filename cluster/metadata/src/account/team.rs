@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use super::ClusterRecord;
+use super::departure::{self, DepartureRecord};
 use crate::apply::{Decision, Draft};
 use crate::backup;
 use crate::error::Result;
@@ -79,6 +80,12 @@ pub enum TeamChange {
     /// Creates the `missing` teams of these groups, without members.
     #[tag(7)]
     CreateForGroups { groups: Vec<TeamName> },
+    /// From level 4 on: these users are about to leave the team, and may still have shares inside the space.
+    #[tag(8)]
+    NoteDepartures { space: UserId, team: UserId, users: Vec<UserId> },
+    /// From level 4 on: removes the notes, except those that were renewed.
+    #[tag(9)]
+    ForgetDepartures { departures: Vec<DepartureRecord> },
 }
 
 /// What makes a user's teams agree with their groups.
@@ -221,6 +228,8 @@ pub(crate) fn change(draft: &mut Draft<'_>, change: &TeamChange) -> Decision<Out
                 create(draft, name, true)?;
             }
         }
+        TeamChange::NoteDepartures { space, team, users } => departure::note(draft, *space, *team, users),
+        TeamChange::ForgetDepartures { departures } => departure::forget(draft, departures)?,
     }
     Ok(Outcome::Done)
 }

@@ -103,9 +103,12 @@ fn of_teams(bed: &mut Bed) {
         team::members(view, big, PAGE);
         team::membership(view, big, ANN);
         team::teams_of(view, ANN);
+        account::departure::by_user(view, ANN, ANN);
     }
     measure! { bed, view, LINEAR:
         team::teams(view);
+        account::departure::all(view);
+        account::departure::in_space(view, ANN);
         team::shares(view, big);
         team::plan(view, ANN, &groups);
         team::missing(view, &groups);

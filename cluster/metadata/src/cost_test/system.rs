@@ -107,6 +107,8 @@ fn teams(bed: &mut Bed) {
     bed.linear(change(TeamChange::CreateForGroups { groups: vec![team_named("empty")] }));
     bed.linear(change(TeamChange::NoteShare { team, by: ANN, folder }));
     bed.flat(change(TeamChange::ForgetShare { team, by: ANN, folder, noted_ms: bed.time_ms }));
+    bed.flat(change(TeamChange::NoteDepartures { space: UserId::ROOT, team, users: vec![ANN] }));
+    bed.flat(change(TeamChange::ForgetDepartures { departures: any() }));
     bed.linear(change(TeamChange::DeleteTeam { team }));
 }
 
@@ -166,6 +168,7 @@ fn accounts(bed: &mut Bed) {
     bed.flat(SystemChange::ChangePerson(PersonChange::SetIamGroups { user: ANN, groups: any() }));
     bed.flat(SystemChange::ChangePerson(PersonChange::LeaveIamGroups { user: ANN, groups: any() }));
     bed.flat(SystemChange::ChangePerson(PersonChange::LinkSubject { user: ANN, subject: any() }));
+    bed.flat(SystemChange::ChangePerson(PersonChange::SetDirectoryGroups { user: ANN, subject: any(), groups: any() }));
     bed.flat(SystemChange::SetMasterKeys(MasterKeysRecord { step: 1, ..any() }));
     bed.flat(SystemChange::ChangeNamedKey { name: any(), change: any() });
     bed.flat(SystemChange::DeleteUser { user });

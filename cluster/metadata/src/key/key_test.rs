@@ -213,6 +213,10 @@ fn samples() -> Vec<(Vec<u8>, Key)> {
             SystemSpace.team_share(UserId(3), UserId(2), entry),
             Key::System(SystemKey::TeamShare { team: UserId(3), by: UserId(2), folder: entry }),
         ),
+        (
+            SystemSpace.departure(UserId(4), UserId(2), UserId(3)),
+            Key::System(SystemKey::Departure { user: UserId(2), space: UserId(4), team: UserId(3) }),
+        ),
         (SystemSpace.team_space(UserId(2)), Key::System(SystemKey::TeamSpace(UserId(2)))),
         (SystemSpace.person(UserId(2)), Key::System(SystemKey::Person(UserId(2)))),
         (SystemSpace.subject("s"), Key::System(SystemKey::Subject { subject: text("s") })),

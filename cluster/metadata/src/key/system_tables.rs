@@ -180,6 +180,12 @@ keys! {
             team_shares(team: UserId),
             team_shares_by(team: UserId, by: UserId);
             backup: Copied, regions: Local, split: Stays, delete: Kept, quota: Free, bytes: None, key: None;
+        /// `DepartureRecord`
+        0x75 departure = Departure { space: UserId, user: UserId, team: UserId },
+            departures(),
+            departures_in_space(space: UserId),
+            departures_of_user(space: UserId, user: UserId);
+            backup: Copied, regions: Local, split: Stays, delete: Deleted, quota: Free, bytes: None, key: None;
         /// A mark: the user is a team space.
         0x78 team_space = TeamSpace(UserId);
             backup: Copied, regions: Decides, split: Stays, delete: Deleted, quota: Free, bytes: None, key: None;

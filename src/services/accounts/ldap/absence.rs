@@ -27,7 +27,9 @@ pub(super) struct Answer {
 impl Answer {
     /// A wrong base, filter or permission gives the same answer. It cannot make somebody look locked.
     pub fn is_absent(&self) -> bool {
-        self.profile.as_ref().is_none_or(|profile| profile.verdict == Verdict::NotAllowed)
+        self.profile
+            .as_ref()
+            .is_none_or(|profile| profile.verdict == Verdict::NotAllowed || profile.is_admitted_by_hidden_group)
     }
 }
 

@@ -54,6 +54,7 @@ impl LdapService {
 
     async fn check_all(&self) -> Result<()> {
         let persons = self.metadata.read_system(person::of_directory).await?;
+        let is_nobody_known = persons.is_empty();
         let mut answers = self.ask_about(persons.clone()).await;
         let first = self.count_losses(&answers).await?;
         let mut proven = BTreeSet::new();
@@ -83,6 +84,10 @@ impl LdapService {
                 "the directory shows no groups, so teams, admins and temporary credentials stay as they are: check \
                  `ldap.group_base`, `ldap.group_filter` and what `ldap.bind_dn` may read"
             );
+        }
+        // Without answers, nothing is known to have changed.
+        if !answers.is_empty() || is_nobody_known {
+            self.report_hidden_groups(&answers).await?;
         }
         for mut answer in answers {
             if needs_proof && answer.is_absent() && !proven.contains(&answer.user.id) {
@@ -154,7 +159,12 @@ impl LdapService {
                 self.commit_word(record, Word::In { admin }).await?;
                 tracing::info!(target: "onggi::audit", user = %user.name, ?admin, "the directory vouches for the user");
             }
-        } else if user.enabled {
+            return Ok(());
+        }
+        if let Some(profile) = profile {
+            self.remember_groups(user.id, profile).await;
+        }
+        if user.enabled {
             self.commit_word(record, Word::Out).await?;
             tracing::info!(target: "onggi::audit", user = %user.name, "the directory no longer vouches for the user");
         }

@@ -165,7 +165,7 @@ impl AccountService {
             Verdict::Locked => return Err(AccountError::Disabled),
             Verdict::NotAllowed => return Err(AccountError::Denied("you are in no group that may use this server")),
         };
-        let user = match ldap.record_of(profile).await? {
+        let user = match ldap.record_of(&profile.person).await? {
             Some(record) => {
                 let user = self.account(record.user).await?.ok_or(AccountError::Disabled)?.user;
                 if is_current(&record, &user, admin) {

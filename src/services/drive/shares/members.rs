@@ -18,6 +18,7 @@ use onggi_storage_engine::format::Level;
 use super::ShareService;
 use super::teams::Note;
 use crate::drive::actor::{Actor, Member};
+use crate::drive::departure::postponed;
 use crate::drive::entries::Entry;
 use crate::drive::links::Membership;
 use crate::drive::shares::{Result, ShareError};
@@ -69,6 +70,7 @@ impl ShareService {
             return Err(ShareError::Invalid("you cannot share with yourself"));
         }
         self.check_shareable(actor, folder, role).await?;
+        postponed::finish_for_user(&self.metadata, member.id, BTreeSet::from([owner])).await?;
         self.metadata.commit(member.id.owner_key(), OwnerChange::NoteShared { by: owner, folder }).await?;
         self.set_and_tell(actor, folder, member.id, role).await?;
         audit(actor, "add a member", &member.name, folder, Some(role));
@@ -136,13 +138,21 @@ impl ShareService {
 
     /// Returns `who` as an actor in the folder, if they or one of their teams are a member.
     pub async fn enter(&self, who: &Principal, device: &str, root: SharedRoot) -> Result<Actor> {
-        let actor = self.actor_without_check(who, device, root).await?.ok_or(Error::Refused(Refusal::NotAMember))?;
+        let departures = self.finish_departures(who.user, vec![root]);
+        let (actor, ()) = futures::try_join!(self.actor_without_check(who, device, root), departures)?;
+        let actor = actor.ok_or(Error::Refused(Refusal::NotAMember))?;
         // An owner does not become a guest by being in the team.
         let teams = if who.user == root.owner { Vec::new() } else { self.teams().of_user(who.user).await? };
         match self.drive.best_membership(&actor, teams).await? {
             Membership::Stands { team, member, .. } => Ok(through(actor, team, member.role)),
             Membership::Away | Membership::Gone => Err(Error::Refused(Refusal::NotAMember).into()),
         }
+    }
+
+    /// Ends those of these shares that the user has lost with a team, while their space was unavailable.
+    async fn finish_departures(&self, user: UserId, roots: Vec<SharedRoot>) -> Result<()> {
+        let owners = roots.into_iter().filter(|root| root.folder != EntryId::ROOT).map(|root| root.owner).collect();
+        Ok(postponed::finish_for_user(&self.metadata, user, owners).await?)
     }
 
     pub async fn leave(&self, who: &Actor, root: SharedRoot) -> Result<()> {
@@ -183,6 +193,7 @@ impl ShareService {
                 rows.push((SharedRoot { owner, folder }, notes));
             }
         }
+        self.finish_departures(actor.principal.user, rows.iter().map(|row| row.0).collect()).await?;
         let mut found = Vec::new();
         for rows in rows.chunks(LOOKUPS_MAX) {
             let looked = try_join_all(rows.iter().map(|row| self.look(actor, row.0, &row.1))).await?;

@@ -18,7 +18,7 @@ use super::{FolderMember, Result, ShareService, SharedRoot};
 use crate::Error;
 use crate::accounts::teams::TeamService;
 use crate::drive::actor::Actor;
-use crate::drive::departure::Departure;
+use crate::drive::departure;
 
 const SUGGESTIONS_MAX: usize = 10;
 
@@ -60,7 +60,7 @@ impl ShareService {
         if folder == EntryId::ROOT {
             // Fails unless the actor may change the members.
             self.drive.members(actor, folder).await?;
-            Departure::from_space(&self.metadata, &actor.principal, team.id).await?.around(removal).await?;
+            departure::around_removal(&self.metadata, &actor.principal, team.id, removal).await?;
         } else {
             removal.await?;
         }

@@ -1,0 +1,132 @@
+//! Groups that the directory hides from the account that searches, wholly or in part (docs/ldap.md).
+//! Owns: the record of each person's groups, and what a hidden group still counts for.
+//! Does not own: telling a hidden group from a deleted one (`onggi-ldap`).
+//! Invariant: a hidden group takes nothing away, and makes nobody an admin, a member of a team or enabled.
+
+use std::collections::BTreeSet;
+
+use onggi_base::config::ldap::LdapConfig;
+use onggi_cluster::id::UserId;
+use onggi_cluster::metadata::account::person::{DirectoryGroup, PersonChange};
+use onggi_cluster::metadata::system_change::SystemChange;
+use onggi_ldap::{Group, Memberships, Person};
+use onggi_storage_engine::format::Level;
+
+use crate::Result;
+use crate::accounts::group_links::groups_named;
+use crate::accounts::ldap::absence::Answer;
+use crate::accounts::ldap::{
+    LdapService, Profile, Verdict, admits_everybody, groups_give_rights, is_named, verdict_of,
+};
+use crate::accounts::user_name;
+
+/// Groups that the alarm names.
+const REPORTED_MAX: usize = 10;
+
+/// What the records say about a person.
+#[derive(Default)]
+pub(super) struct LastSeen {
+    pub groups: Vec<Group>,
+    pub is_out: bool,
+}
+
+pub(super) fn verdict(memberships: &Memberships, is_out: bool, config: &LdapConfig) -> Verdict {
+    let Memberships { shown, hidden, .. } = memberships;
+    if is_out && verdict_of(shown, config) == Verdict::NotAllowed {
+        return Verdict::NotAllowed;
+    }
+    let is_shown_as_admin = shown.iter().any(|group| is_named(group, &config.admin_groups));
+    match verdict_of(&[shown.as_slice(), hidden].concat(), config) {
+        Verdict::In { admin: Some(true) } if !is_shown_as_admin => Verdict::In { admin: None },
+        verdict => verdict,
+    }
+}
+
+impl LdapService {
+    /// Returns some of the groups that decide access and that the last check has found hidden.
+    pub fn hidden_groups(&self) -> Vec<String> {
+        self.hidden_groups.lock().clone()
+    }
+
+    pub(super) async fn last_seen(&self, entry: &Person) -> Result<LastSeen> {
+        let Some(record) = self.record_of(entry).await? else { return Ok(LastSeen::default()) };
+        let groups = record.directory_groups.into_iter().map(|DirectoryGroup { dn, names }| Group { dn, names });
+        Ok(LastSeen { groups: groups.collect(), is_out: record.is_out })
+    }
+
+    /// The next sign-in or check repeats what fails.
+    pub(super) async fn remember_groups(&self, user: UserId, profile: &Profile) {
+        let do_groups_count = groups_give_rights(self.config()) || !admits_everybody(self.config());
+        if do_groups_count
+            && !profile.are_groups_hidden
+            && self.metadata.level() >= Level(4)
+            && let Some(groups) = &profile.changed_groups
+            && let Err(error) = self.store_groups(user, &profile.person, groups).await
+        {
+            tracing::warn!(user = user.0, %error, "cannot store the groups of a person");
+        }
+    }
+
+    async fn store_groups(&self, user: UserId, entry: &Person, groups: &[Group]) -> Result<()> {
+        let Some(record) = self.record_of(entry).await? else { return Ok(()) };
+        let groups = groups.iter().cloned().map(|Group { dn, names }| DirectoryGroup { dn, names }).collect();
+        let change = PersonChange::SetDirectoryGroups { user, subject: record.subject, groups };
+        self.metadata.commit_system(SystemChange::ChangePerson(change)).await.map(drop)
+    }
+
+    pub(super) async fn report_hidden_groups(&self, answers: &[Answer]) -> Result<()> {
+        let profiles = answers.iter().filter(|answer| answer.user.enabled).filter_map(|answer| answer.profile.as_ref());
+        let hidden: BTreeSet<String> = profiles.flat_map(|profile| profile.hidden_groups.clone()).collect();
+        let mut groups = Vec::new();
+        for group in hidden {
+            if groups.len() < REPORTED_MAX && self.decides_access(&group).await? {
+                groups.push(group);
+            }
+        }
+        if !groups.is_empty() {
+            tracing::warn!(
+                ?groups,
+                "the directory hides groups or their members, so those who were in them stay in: check what \
+                 `ldap.bind_dn` may read"
+            );
+        }
+        *self.hidden_groups.lock() = groups;
+        Ok(())
+    }
+
+    async fn decides_access(&self, group: &str) -> Result<bool> {
+        let config = self.config();
+        let admits = !admits_everybody(config) && is_named(group, &config.allowed_groups);
+        if admits || is_named(group, &config.admin_groups) || is_named(group, &config.team_groups) {
+            return Ok(true);
+        }
+        if config.account.is_empty() {
+            return Ok(false);
+        }
+        let account = config.account.clone();
+        let names = [group.to_owned()];
+        let read = self.metadata.read_system(move |view| match user_name::find(view, &account)? {
+            Some(account) => Ok(!groups_named(view, account.id, &names)?.is_empty()),
+            None => Ok(false),
+        });
+        read.await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hidden_group_keeps_what_it_gave_and_gives_nothing() {
+        let list = |names: &str| names.split_whitespace().map(String::from).collect::<Vec<_>>();
+        let config = LdapConfig { allowed_groups: list("staff"), admin_groups: list("ops"), ..Default::default() };
+        let decide = |shown: &str, hidden: &str, is_out: bool| {
+            verdict(&Memberships { groups: Vec::new(), shown: list(shown), hidden: list(hidden) }, is_out, &config)
+        };
+        assert_eq!(decide("staff", "ops", false), Verdict::In { admin: None });
+        assert_eq!(decide("ops", "staff", false), Verdict::In { admin: Some(true) });
+        assert_eq!(decide("", "staff", false), Verdict::In { admin: Some(false) });
+        assert_eq!(decide("ops", "staff", true), Verdict::NotAllowed);
+    }
+}
