@@ -61,7 +61,7 @@ enum Command {
     /// Check a configuration without starting a node
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Print the reference of all settings (docs/configuration.md)
+    /// Print the reference of all settings (docs/reference/configuration.md)
     ConfigReference,
     /// Print the script that completes `onggi` commands in a shell
     Completion { shell: Shell },

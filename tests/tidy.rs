@@ -419,7 +419,7 @@ fn what_is_fine_passes() {
             "//! A.\nspawn_blocking(work);\ntokio::select! {\n    biased;\n    () = done => {}\n}",
         ),
         ("storage-engine/src/a.rs", "//! A.\n#[cfg(test)]\nmod tests { use std::fs; }"),
-        ("docs/a.md", "see [the page](performance.md#parts), [that](https://example.com)\n```\n[x](y)\n```"),
+        ("docs/a.md", "see [the page](reference/performance.md#parts), [that](https://example.com)\n```\n[x](y)\n```"),
     ];
     for (path, text) in fine {
         assert_eq!(problems_of(&Source { path: path.into(), text: text.into() }), Vec::<String>::new(), "{path}");

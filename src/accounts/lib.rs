@@ -1,4 +1,5 @@
-//! Accounts over HTTP: OAuth 2, the web page's session, app passwords, sign-ins, the password (docs/accounts.md).
+//! Accounts over HTTP: OAuth 2, the web page's session, app passwords, sign-ins, the password
+//! (docs/reference/accounts.md).
 //! Owns: the routes and formats. Does not own: the rules (`services::accounts`).
 
 mod access_keys;

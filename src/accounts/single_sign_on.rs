@@ -1,4 +1,4 @@
-//! `/oauth2/provider`: takes a browser to the identity provider and back (docs/single-sign-on.md).
+//! `/oauth2/provider`: takes a browser to the identity provider and back (docs/cookbook/single-sign-on.md).
 //! Invariant: a sign-in ends only in the browser that began it, and leads to a page of this server or, if the person has
 //! agreed on our own page, to an OAuth client.
 

@@ -1,4 +1,5 @@
-//! `onggi admin import`: copies the buckets of another S3 store, or of MinIO's directories (docs/from-minio.md).
+//! `onggi admin import`: copies the buckets of another S3 store, or of MinIO's directories
+//! (docs/cookbook/from-minio.md).
 //! Owns: the order of the steps, the settings of buckets, and what is missing or too much in a key.
 //! Invariant: it keeps no state and only reads the source, so a run can end anywhere and be repeated.
 

@@ -1,4 +1,4 @@
-//! Writes mail, and sends it by SMTP (docs/mail.md).
+//! Writes mail, and sends it by SMTP (docs/cookbook/mail.md).
 //! Owns: the words, the form of a message, and the talk with the server.
 //! Does not own: who gets mail, and when (`services::mail`).
 

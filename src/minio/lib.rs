@@ -1,5 +1,5 @@
 //! Takes MinIO's place: translates its command line, its environment and its endpoints below `/minio/`
-//! (docs/from-minio.md).
+//! (docs/cookbook/from-minio.md).
 //! Owns: everything that is spelled as MinIO spells it. The node only sees settings and an `Extension`.
 //! Invariant: a node that was started with Onggi's own command line has none of this.
 

@@ -247,7 +247,7 @@ fn data_dir(directory: &Path) -> Result<String> {
     ensure!(
         !is_own || !takeover::has_files(directory),
         "{} holds MinIO's data beside a store of Onggi's own command line: start with --data-dir, and import the data \
-         (docs/from-minio.md)",
+         (docs/cookbook/from-minio.md)",
         directory.display()
     );
     Ok(if is_own { directory.to_owned() } else { directory.join(OWN_FOLDER) }.display().to_string())

@@ -48,7 +48,8 @@ const LOGGED_MAX: u64 = 1000;
 const RAN_MEANWHILE: &str = "MinIO has run on its directories since the takeover began. Stop MinIO, remove the folder \
     .onggi from each directory, and start again; no client has written to these folders";
 const RAN_AFTERWARDS: &str = "MinIO has run on its directories after the takeover, and its changes are not served: copy \
-    them with `onggi admin import --from-directory`, which also brings back what was deleted here (docs/from-minio.md)";
+    them with `onggi admin import --from-directory`, which also brings back what was deleted here \
+    (docs/cookbook/from-minio.md)";
 const INTO_USED_STORE: &str = "the store in .onggi has buckets, and did not take MinIO's data over. To take it over, move \
     the folder .onggi out of each directory. To keep the store, move all other folders out, and copy them in with `onggi \
     admin import --from-directory`";

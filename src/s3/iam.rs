@@ -1,5 +1,5 @@
 //! IAM and STS: the calls by which tools make identities that have fewer rights than the owner of their account
-//! (docs/accounts.md).
+//! (docs/reference/accounts.md).
 //! Owns: the protocol, which is a signed form with an `Action`, and an XML document in return. Does not own: what the calls do
 //! (`calls`).
 //! Invariant: a parameter that is not understood is refused, because it could be a limit.

@@ -1,4 +1,4 @@
-//! Account service: passwords, sign-ins, tokens and app passwords (docs/accounts.md).
+//! Account service: passwords, sign-ins, tokens and app passwords (docs/reference/accounts.md).
 //! Owns: who is admitted and for how long; the order of steps between the system group (passwords) and the owner's
 //! group (grants).
 //! Does not own: the formats of HTTP and OAuth (`onggi-drive`), users and access keys (`identity`), the decisions

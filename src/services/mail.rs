@@ -1,4 +1,4 @@
-//! Mail service: people's addresses and choices, and the notices that they get (docs/mail.md).
+//! Mail service: people's addresses and choices, and the notices that they get (docs/cookbook/mail.md).
 //! Owns: what is stored for later sending. Does not own: the limits (`apply`), words and SMTP (`onggi-mail`).
 //! Invariant: no request but an operator's test waits for the mail server. Links begin with `mail.web_origin`.
 

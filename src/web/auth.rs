@@ -1,4 +1,4 @@
-//! Authentication for the drive API and all compatible APIs (docs/accounts.md).
+//! Authentication for the drive API and all compatible APIs (docs/reference/accounts.md).
 //! Owns: where a request carries its credentials. Does not own: their verification (`services::accounts`).
 //! Invariant: a request that changes something and authenticates with a cookie must prove that one of our pages sent
 //! it.

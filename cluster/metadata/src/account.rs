@@ -1,4 +1,4 @@
-//! Accounts: a user's password, and the grants that let the user in without it (docs/accounts.md).
+//! Accounts: a user's password, and the grants that let the user in without it (docs/reference/accounts.md).
 //! Invariant: nothing stored here gives access by itself: only hashes are kept.
 
 pub(crate) mod apply;

@@ -1,4 +1,4 @@
-//! Rate limits of users, access keys and buckets (docs/accounts.md): records of the system group.
+//! Rate limits of users, access keys and buckets (docs/reference/accounts.md): records of the system group.
 //! Does not own: enforcing them, which each host does for its own requests.
 //! Invariant: a limit is deleted with its subject, so that a later key or bucket of the same name has none.
 

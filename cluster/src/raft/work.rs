@@ -1,7 +1,7 @@
 //! Measures for which owners the leader of a group has worked recently, so that a split can halve the work.
 //! Owns: the number of operations in the last minute, and a sample of their owners, which takes a few KiB for any
 //! number of owners.
-//! Does not own: what counts as an operation (docs/configuration.md), and when a group is split for its work
+//! Does not own: what counts as an operation (docs/reference/configuration.md), and when a group is split for its work
 //! (`mover::splitter`).
 //! Invariant: an operation takes no lock and allocates no memory. It increments a counter, and sometimes stores its
 //! owner.

@@ -1,4 +1,4 @@
-//! Rates: enforces the operator's limits on requests and bytes per second, for this host (docs/accounts.md).
+//! Rates: enforces the operator's limits on requests and bytes per second, for this host (docs/reference/accounts.md).
 //! Does not own: where the limits are stored (`metadata::rate_limit`), and whom a request counts for (`ticket`).
 //! Invariant: in any span of time, a subject gets no more than its rate allows for that span and one second.
 

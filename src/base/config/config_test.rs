@@ -235,7 +235,7 @@ fn a_file_that_was_asked_for_must_be_there() {
 
 #[test]
 fn the_reference_page_is_up_to_date() {
-    expect_file!["../../../docs/configuration.md"].assert_eq(&reference::markdown());
+    expect_file!["../../../docs/reference/configuration.md"].assert_eq(&reference::markdown());
     let page = reference::markdown();
     let mut variables = Config::keys().into_iter().map(|key| key.environment_variable());
     assert_eq!(variables.find(|variable| !page.contains(&format!("`{variable}`"))), None, "its section is missing");

@@ -23,8 +23,8 @@ section! {
         /// Space in the first data directory for thumbnails, which are encrypted there and outlast a restart.
         /// 0 keeps none.
         thumbnail_disk_bytes: ByteSize = ByteSize::gib(1);
-        /// Whether [the contents of files are searched](files/search.md). Each machine then keeps an encrypted index on
-        /// its first working disk.
+        /// Whether [the contents of files are searched](../files/search.md). Each machine then keeps an encrypted index
+        /// on its first working disk.
         search_contents: bool = true;
         /// Whether users who share something are offered the names of other users while they type. Turn it off if users
         /// should not learn of each other.

@@ -11,7 +11,7 @@ const USER_FILTER: &str =
     "(&(|(objectClass=person)(objectClass=posixAccount))(|(uid=%s)(sAMAccountName=%s)(userPrincipalName=%s)))";
 
 section! {
-    /// Sign-in through [LDAP or Active Directory](ldap.md).
+    /// Sign-in through [LDAP or Active Directory](../ldap.md).
     LdapConfig in "ldap" {
         /// Servers of one directory, like `ldaps://dc1.example`. If one fails, the next is asked.
         servers: Vec<LdapUrl> = Vec::new();

@@ -8,7 +8,7 @@ use crate::config::section::section;
 use crate::config::setting::{HostPort, Origin, Setting};
 
 section! {
-    /// [Mail](mail.md) by SMTP. Set the same on all machines.
+    /// [Mail](../cookbook/mail.md) by SMTP. Set the same on all machines.
     MailConfig in "mail" {
         /// The server, like `smtp.example.com:587`.
         server: Option<HostPort> = None;

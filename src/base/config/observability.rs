@@ -20,7 +20,7 @@ section! {
 }
 
 section! {
-    /// The [audit log](operate/monitor.md#audit-log). It is off unless it has a file or a webhook.
+    /// The [audit log](../operate/monitor.md#audit-log). It is off unless it has a file or a webhook.
     AuditConfig in "audit" {
         /// File to which entries are appended, one line of JSON each.
         file: Option<PathBuf> = None;
@@ -36,7 +36,7 @@ section! {
 }
 
 section! {
-    /// [Traces](operate/monitor.md#traces) for OpenTelemetry.
+    /// [Traces](../operate/monitor.md#traces) for OpenTelemetry.
     TracesConfig in "traces" {
         /// Address of a receiver of OTLP over HTTP, like `http://collector.example:4318`.
         url: Option<String> = None;

@@ -6,7 +6,7 @@ use crate::config::section::section;
 use crate::config::setting::SafeUrl;
 
 section! {
-    /// Collabora Online or OnlyOffice Docs, in which [office files](files/office.md) open.
+    /// Collabora Online or OnlyOffice Docs, in which [office files](../files/office.md) open.
     OfficeConfig in "office" {
         /// Address of the editor, like `https://office.example`. If empty, office files can only be downloaded.
         url: Option<SafeUrl> = None;

@@ -7,7 +7,7 @@ use crate::config::section::section;
 use crate::config::setting::{ByteSize, Origin, SafeUrl};
 
 section! {
-    /// [Single sign-on](single-sign-on.md) by OpenID Connect.
+    /// [Single sign-on](../cookbook/single-sign-on.md) by OpenID Connect.
     OidcConfig in "oidc" {
         /// The identity provider, exactly as the `iss` of its tokens.
         issuer: Option<SafeUrl> = None;
@@ -31,7 +31,7 @@ section! {
         allowed_groups: Vec<String> = Vec::new();
         /// Members of these groups are admins. If empty, the provider does not decide that.
         admin_groups: Vec<String> = Vec::new();
-        /// These groups become [teams](files/teams.md); `*` stands for any text.
+        /// These groups become [teams](../files/teams.md); `*` stands for any text.
         team_groups: Vec<String> = Vec::new();
         /// Quota of new users.
         quota: Option<ByteSize> = None;

@@ -1,4 +1,4 @@
-//! Generates the reference of all settings (docs/configuration.md) from the descriptions in the sections.
+//! Generates the reference of all settings (docs/reference/configuration.md) from the descriptions in the sections.
 //! Invariant: a test compares the page with the generated text, so that it is always up to date.
 
 use std::fmt::Write;

@@ -6,7 +6,7 @@ use crate::config::section::section;
 use crate::config::setting::SafeUrl;
 
 section! {
-    /// The transit engine of Vault, which can protect [named keys](s3/encryption.md#vault).
+    /// The transit engine of Vault, which can protect [named keys](../s3/encryption.md#vault).
     VaultConfig in "vault" {
         /// Its address, like `https://vault.example:8200`.
         url: Option<SafeUrl> = None;

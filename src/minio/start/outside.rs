@@ -122,7 +122,7 @@ pub fn openid(environment: &mut Environment, settings: &mut Settings, ignored: &
     take("COMMENT");
     ignored.push(format!(
         "{origin} gives S3 credentials. Signing in on the web page would also give people storage of their own, so it \
-         needs ONGGI_OIDC_OWN_USERS=true (docs/single-sign-on.md)"
+         needs ONGGI_OIDC_OWN_USERS=true (docs/cookbook/single-sign-on.md)"
     ));
     Ok(true)
 }

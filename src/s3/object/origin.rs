@@ -1,4 +1,5 @@
-//! The header by which an import gives a version the time and the place that it had in another store (docs/from-minio.md).
+//! The header by which an import gives a version the time and the place that it had in another store
+//! (docs/cookbook/from-minio.md).
 //! Owns: its text, and who may send it.
 
 use std::time::SystemTime;

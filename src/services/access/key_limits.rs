@@ -1,4 +1,4 @@
-//! Key limits: the part of its user's rights that a limited access key has (docs/accounts.md).
+//! Key limits: the part of its user's rights that a limited access key has (docs/reference/accounts.md).
 //! Owns: the decision, and the policy for a key of some buckets. Does not own: the records (cluster's `metadata`), what a
 //! policy says (`policy`).
 //! Invariant: a limited key is refused by everything that does not know limits (`admission::authorize`).

@@ -1,5 +1,5 @@
 //! Policies: the rights that the owner of a bucket gives others (docs/s3/access-control.md), and those of a limited
-//! access key (docs/accounts.md).
+//! access key (docs/reference/accounts.md).
 //! Owns: the decision, which is a pure function.
 //! Does not own: which actions a request needs (each API), in whose name they are done (`admission`).
 //! Invariant: nothing is allowed without a statement that allows it, and a Deny always wins. Where a value is unknown, a

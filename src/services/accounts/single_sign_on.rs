@@ -1,4 +1,4 @@
-//! Single sign-on by OpenID Connect (docs/single-sign-on.md).
+//! Single sign-on by OpenID Connect (docs/cookbook/single-sign-on.md).
 //! Owns: the steps of a sign-in, whom the claims admit, and asking the provider again about each person.
 //! Does not own: verifying tokens (`token`), the calls (`provider`), what its word does to a user (`apply`).
 //! Invariant: a person is known by issuer and subject, never by name. Calls that fail lock nobody out before

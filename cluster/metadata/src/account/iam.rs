@@ -1,5 +1,5 @@
 //! IAM users, groups, roles, their policies, and limited access keys: they act for an account, with a part of its rights
-//! (docs/accounts.md).
+//! (docs/reference/accounts.md).
 //! Owns: their records, changes and queries. Does not own: what a policy allows (services).
 //! Cost: `limited_keys` is linear in the account's keys, and an identity's policies in its groups and attached
 //! policies. See also `rename`, and `index` for accounts without one.

@@ -1,4 +1,5 @@
-//! Persons: users for whom an identity provider or an LDAP directory vouches (docs/single-sign-on.md, docs/ldap.md).
+//! Persons: users for whom an identity provider or an LDAP directory vouches (docs/cookbook/single-sign-on.md,
+//! docs/ldap.md).
 //! Owns: which user a subject is, and when the provider's word disables or enables it.
 //! Does not own: asking the provider (services).
 //! Cost: `unchecked` and `of_directory` are linear in all persons.

@@ -1,4 +1,5 @@
-//! Dropping a bucket with all its contents: one log entry hides it, later ones delete its rows (docs/accounts.md).
+//! Dropping a bucket with all its contents: one log entry hides it, later ones delete its rows
+//! (docs/reference/accounts.md).
 //! Owns: the release of exactly the bytes that deleted rows referenced.
 //! Cost: dropping a bucket with Object Lock reads its versions (`lock_check`). Clearing is linear in its
 //! limit, and ends when the draft is full.

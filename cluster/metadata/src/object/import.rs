@@ -1,4 +1,4 @@
-//! Import: a version of another store gets the time and the place that it had there (docs/from-minio.md).
+//! Import: a version of another store gets the time and the place that it had there (docs/cookbook/from-minio.md).
 //! Invariant: an import never replaces a version, except an older null version. It gets no default retention, and is not
 //! reported to notification targets.
 

@@ -19,8 +19,8 @@ storageClass: ""
 # after the first start if another program than Helm installs the chart.
 found: null
 
-# Settings by their environment variables (docs/configuration.md), as texts. Some are for the first start only, such as
-# ONGGI_CLUSTER_GROUPS.
+# Settings by their environment variables (docs/reference/configuration.md), as texts. Some are for the first start
+# only, such as ONGGI_CLUSTER_GROUPS.
 settings: {}
 
 # A Secret with tls.crt, tls.key and ca.crt, for the names in templates/access.yaml. By default the chart makes one.

@@ -1,4 +1,4 @@
-//! Limited access keys, and the IAM users that may have them (docs/accounts.md).
+//! Limited access keys, and the IAM users that may have them (docs/reference/accounts.md).
 //! Owns: looking them up, and what is checked before they are stored. Does not own: what they may do (`key_limits`).
 
 use onggi_base::text::straightened;

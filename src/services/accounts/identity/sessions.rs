@@ -1,4 +1,5 @@
-//! Temporary credentials: an access key, a secret, and a token that every request has to carry (docs/accounts.md).
+//! Temporary credentials: an access key, a secret, and a token that every request has to carry
+//! (docs/reference/accounts.md).
 //! Owns: how long they are valid, and what is in the token. Does not own: who may assume a role (`trust`).
 //! Invariant: nothing is stored. The token has everything, sealed under a key of its own, and each request looks up the
 //! access key and the role again, so a session ends with them.
