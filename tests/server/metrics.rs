@@ -1,4 +1,4 @@
-//! `/metrics` has exactly the metrics that docs/operate/monitor.md explains, and the alert rules use no others.
+//! `/metrics` has exactly the metrics that docs/reference/metrics.md explains, and the alert rules use no others.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -9,7 +9,8 @@ use crate::http::{get, s3};
 use crate::node::Node;
 use crate::until::until;
 
-const PAGE: &str = include_str!("../../docs/operate/monitor.md");
+const METRICS_PAGE: &str = include_str!("../../docs/reference/metrics.md");
+const MONITOR_PAGE: &str = include_str!("../../docs/operate/monitor.md");
 const ALERTS: &str = include_str!("../../docs/operate/examples/alerts.yaml");
 const ALERT_TESTS: &str = include_str!("alerts.yaml");
 
@@ -27,7 +28,7 @@ async fn every_metric_is_explained_and_every_explained_one_exists() {
         .collect();
     assert!(shown.len() > 30, "{text}");
     // Metrics are explained in tables: the first cell has the name.
-    let explained: BTreeSet<String> = PAGE
+    let explained: BTreeSet<String> = METRICS_PAGE
         .lines()
         .filter_map(|line| line.strip_prefix("| `onggi_")?.split_once('`'))
         .map(|(name, _)| format!("onggi_{name}"))
@@ -65,7 +66,7 @@ async fn clients_hold_repairs_back_and_operators_do_not() {
 /// Every metric in the page's section "Wake somebody" has an alert rule.
 #[test]
 fn every_metric_that_wakes_somebody_has_an_alert() {
-    let section = PAGE.split("## Wake somebody").nth(1).unwrap().split("\n## ").next().unwrap();
+    let section = MONITOR_PAGE.split("## Wake somebody").nth(1).unwrap().split("\n## ").next().unwrap();
     let wakes = metrics_in(section.lines().filter_map(|line| line.split('|').nth(1)));
     let watched = metrics_in(ALERTS.split("onggi-ticket").next().unwrap().lines());
     let missing: Vec<_> = wakes.difference(&watched).collect();
