@@ -1,6 +1,6 @@
 //! Measures the limits of this machine, to compare a server's figures with.
 //! Owns: which limits are measured.
-//! Does not own: the performance targets (docs/reference/performance.md).
+//! Does not own: the measured figures (docs/reference/performance.md).
 
 mod disk;
 mod hash;

@@ -1,5 +1,5 @@
 //! Tests two regions with a slow link of high latency: how much of its bandwidth they use, how far replication lags
-//! behind, and how they recover from a long cut. Times are only printed (for docs/reference/performance.md). The test
+//! behind, and how they recover from a long cut. Times are only printed (for docs/internals/benchmarks.md). The test
 //! checks that both regions end with the same versions.
 
 use std::collections::BTreeMap;
