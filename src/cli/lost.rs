@@ -1,4 +1,4 @@
-//! `onggi admin lost`: lists what cannot be read after disks were lost, and gives it up (docs/operate/backup.md).
+//! `onggi admin lost`: lists what cannot be read after disks were lost, and gives it up (docs/operate/recover.md).
 
 use anyhow::{Context, Result, ensure};
 use clap::Subcommand;

@@ -1,4 +1,4 @@
-//! Refuses to start with disks that have each gone on alone (docs/operate/disks.md).
+//! Refuses to start with disks that have each gone on alone (docs/operate/recover.md).
 //! Owns: the advice. Does not own: comparing two disks (`onggi_cluster::recovery`).
 //! Invariant: this runs before any group is opened or taken over, so both histories stay as they are.
 
@@ -61,6 +61,6 @@ fn advice(longer: &[Disk<'_>], shorter: &[Disk<'_>]) -> String {
         "two halves of the disks have each gone on alone, and their writes cannot be merged. Keep {kept}, with {more} more \
          log entries, unless you know that the writes on {other} matter more. To do so, move the contents of {other} \
          elsewhere, and start once with `--replace-drive {flags}`. The store then LOSES the writes that only those \
-         contents have: do not delete them before you have copied out what you need (docs/operate/disks.md)"
+         contents have: do not delete them before you have copied out what you need (docs/operate/recover.md)"
     )
 }
