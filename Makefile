@@ -25,7 +25,7 @@ help:
 	@echo "make test-packages  install and use them in a new Debian"
 	@echo "make test    every test: Rust, then real S3 clients against the real binary"
 	@echo "make simulate  clusters on one thread under faults, from SEEDS=$(SEEDS) seeds (docs/internals/testing.md)"
-	@echo "make lint    formatting and lints of Rust, Python and the web page"
+	@echo "make lint    formatting and lints of Rust, Python and the web page; licences of dependencies"
 	@echo "make bench   measure a node on this machine"
 
 run: quick
@@ -112,6 +112,7 @@ lint:
 	cargo fmt --all --check
 	.ci/cargo clippy --workspace --all-targets --locked -- -D warnings
 	.ci/lint-scripts
+	.ci/lint-licences
 
 doc:
 	@.ci/setup
