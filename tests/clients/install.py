@@ -16,7 +16,13 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 DEBIAN_PACKAGES = ["rclone", "restic"]
-CONDA_PACKAGES = ["minio-server", "minio-client", "garage", "opentofu", "vault"]
+CONDA_PACKAGES = [
+    "minio-server=2025.01.20.14.49.07",
+    "minio-client=2025.08.13.08.35.41",
+    "garage=2.2.0",
+    "opentofu=1.11.5",
+    "vault=2.0.1",
+]
 
 
 class InstallError(Exception):

@@ -57,7 +57,7 @@ def parse_arguments() -> tuple[argparse.Namespace, list[str]]:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--endpoint", help="test this running server instead of starting one")
     parser.add_argument("--ca", help="the certificate authority of that server")
-    parser.add_argument("--refresh", action="store_true", help="install every client anew, in its current version")
+    parser.add_argument("--refresh", action="store_true", help="install every client anew")
     parser.add_argument("--install-only", action="store_true", help="install the clients and stop")
     return parser.parse_known_args()
 
@@ -80,7 +80,7 @@ def client_environment(clients: Clients, arguments: argparse.Namespace) -> dict[
 
 
 def show_versions(clients: Clients) -> None:
-    """Prints the versions of the clients, which are whatever is current."""
+    """Prints the versions of the clients."""
     freeze = subprocess.run([str(clients.python), "-m", "pip", "freeze"], capture_output=True, text=True, check=False).stdout
     wanted = ("awscli==", "boto3==", "botocore==", "minio==", "s3cmd==")
     versions = [line for line in freeze.splitlines() if line.startswith(wanted)]
