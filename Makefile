@@ -13,8 +13,9 @@ ARCHITECTURES ?= x86_64 aarch64
 BINARY ?=
 
 SEEDS ?= 400
+ROUNDS ?= 50
 
-.PHONY: help run cluster quick build packages release test test-rust test-computing test-others test-beside test-outside test-clients test-console test-packages simulate lint doc bench
+.PHONY: help run cluster quick build packages release test test-rust test-computing test-others test-beside test-outside test-clients test-console test-packages simulate soak lint doc bench
 
 help:
 	@echo "make run     build quickly and start a node on this machine (DATA_DIR=$(DATA_DIR))"
@@ -25,6 +26,7 @@ help:
 	@echo "make test-packages  install and use them in a new Debian"
 	@echo "make test    every test: Rust, then real S3 clients against the real binary"
 	@echo "make simulate  clusters on one thread under faults, from SEEDS=$(SEEDS) seeds (docs/internals/testing.md)"
+	@echo "make soak    the long sweeps: the simulation, and ROUNDS=$(ROUNDS) rounds of each test with random faults"
 	@echo "make lint    formatting and lints of Rust, Python and the web page; licences of dependencies"
 	@echo "make bench   measure a node on this machine"
 
@@ -98,7 +100,11 @@ test-clients:
 
 simulate:
 	@.ci/setup
-	ONGGI_TEST_SEEDS=$(SEEDS) .ci/cargo test -p onggi-cluster --locked --lib simulation::whatever -- --nocapture
+	ONGGI_TEST_SEEDS=$(SEEDS) .ci/cargo test --workspace --tests --locked --quiet -- simulation::whatever
+
+soak: simulate
+	@.ci/setup test
+	ONGGI_TEST_ROUNDS=$(ROUNDS) .ci/cargo test --workspace --tests --locked --no-fail-fast -- --skip simulation::whatever
 
 # The web page is committed as it was built: is it what its sources make? And then in a browser.
 test-console:

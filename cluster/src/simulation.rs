@@ -52,11 +52,13 @@ use crate::data::Code;
 use crate::peer::memory::Calls;
 use crate::testing;
 
-const SEEDS: u64 = 200;
+/// The seeds of `make test`. Every kind of accident occurs within 40 seeds, so these meet each kind in two sizes of
+/// cluster. `make soak` runs more.
+const SEEDS: u64 = 80;
 const CLIENTS: u32 = 4;
 const TROUBLE: Duration = Duration::from_secs(25);
-/// These seeds inject faults for a shorter time than the others, so that `make test` has time for all of them.
-const BRIEF_SEEDS: RangeInclusive<u64> = 41..=SEEDS;
+/// These seeds inject faults for a shorter time than the others, so that more scenarios fit into a run.
+const BRIEF_SEEDS: RangeInclusive<u64> = 41..=200;
 const BRIEF_TROUBLE: Duration = Duration::from_secs(8);
 /// Time after which everything can be read again when a node is lost.
 const LOSS_NOTICED_WITHIN: Duration = Duration::from_secs(30);
