@@ -10,7 +10,7 @@
 name: onggi
 
 x-node: &node
-  image: onggi:0.2.0
+  image: onggi:0.3.0-dev
   env_file: onggi.env
   restart: unless-stopped
   # Longer than gateway.stop_grace and gateway.shutdown_timeout together, and than flushing takes.

@@ -1,4 +1,4 @@
-# The image that `make packages` makes, in a registry that the cluster reads, such as registry.example/onggi:0.2.0.
+# The image that `make packages` makes, in a registry that the cluster reads, such as registry.example/onggi:0.3.0-dev.
 image: ""
 imagePullSecrets: []
 
