@@ -6,6 +6,8 @@ CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
 export CARGO_TARGET_DIR ?= $(CACHE)/onggi-target
 # cargo chooses its number of jobs, also under `make -j`.
 export CARGO_MAKEFLAGS :=
+# Tests that cannot run on this machine add a line to this file.
+export ONGGI_NOT_TESTED := $(abspath $(CARGO_TARGET_DIR))/not-tested.txt
 DATA_DIR ?= onggi-data
 
 ARCHITECTURES ?= x86_64 aarch64
@@ -69,7 +71,9 @@ COMPUTING := simulation::whatever simulation::the_same_seed clusters_of_all_size
 test:
 	@.ci/setup test
 	@python3 tests/clients/run.py --install-only & .ci/cargo build --workspace --tests --locked; built=$$?; wait; exit $$built
+	@: > $(ONGGI_NOT_TESTED)
 	@$(MAKE) -j3 test-computing test-others test-beside
+	@sort -u $(ONGGI_NOT_TESTED); echo "Could not run on this machine: $$(sort -u $(ONGGI_NOT_TESTED) | wc -l) tests."
 
 # These run while the other tests wait for timers, disks or the browser, and give way to them at once.
 test-computing:

@@ -47,6 +47,7 @@ def main() -> int:
         ]
         status = subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, check=False).returncode
         passed, failed = count(results)
+        list_skipped(results)
     if status != 0 and failed == 0:
         # Pytest itself failed: a suite could not be imported, or no test was selected.
         failed = 1
@@ -104,6 +105,18 @@ def count(results: Path) -> tuple[int, int]:
         for names in (["tests"], ["failures", "errors"], ["skipped"])
     )
     return max(tests - failed - skipped, 0), failed
+
+
+def list_skipped(results: Path) -> None:
+    """Adds the tests that could not run to the list that `make test` prints at its end."""
+    listed = os.environ.get("ONGGI_NOT_TESTED")
+    if not listed or not results.exists():
+        return
+    with open(listed, "a") as lines:
+        for case in xml.parse(results).getroot().iter("testcase"):
+            for skipped in case.findall("skipped[@type='pytest.skip']"):
+                reason = skipped.get("message", "").removeprefix("NOT TESTED: ")
+                print(f"NOT TESTED: {case.get('name')}: {reason}", file=lines)
 
 
 def report(passed: int, failed: int) -> int:

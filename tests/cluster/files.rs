@@ -61,7 +61,7 @@ async fn a_drive_under_faults_keeps_what_it_acknowledged() {
         tokio::time::sleep(Duration::from_millis(random.random_range(300..1000))).await;
         let before = steps.load(Ordering::Relaxed);
         if !block_in_place(|| fault.inject(&mut fleet)) {
-            println!("NOT TESTED: {fault:?}");
+            onggi_not_tested::not_tested!("{fault:?}");
             continue;
         }
         tokio::time::sleep(Duration::from_millis(random.random_range(HARM_MS))).await;

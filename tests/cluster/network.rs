@@ -43,7 +43,7 @@ impl Network {
             && ip(&["link", "set", &network.name, "up"])
             && network.try_add(0);
         if !made {
-            println!("NOT TESTED: nodes that are cut off, slow links (network namespaces need root and `ip`)");
+            onggi_not_tested::not_tested!("nodes that are cut off, slow links (network namespaces need root and `ip`)");
         }
         made.then_some(network)
     }

@@ -41,7 +41,7 @@ impl Proof {
             let fault = Fault::any(kind, &mut self.random, &self.fleet);
             self.next_round().await;
             if !self.harm(fault) {
-                println!("NOT TESTED: {fault:?}");
+                onggi_not_tested::not_tested!("{fault:?}");
                 continue;
             }
             self.pause(1500..6000).await;

@@ -24,7 +24,7 @@ async fn a_node_that_is_cut_off_is_not_ready_and_the_others_are() {
     // Each node in turn, so that the leader of the system group is among them.
     for number in fleet.numbers() {
         if !block_in_place(|| Fault::CutOff(number).inject(&mut fleet)) {
-            println!("NOT TESTED: the readiness of a node that is cut off");
+            onggi_not_tested::not_tested!("the readiness of a node that is cut off");
             return;
         }
         until_ready(&fleet, &format!("node {number} is cut off"), |member| member.number != number).await;

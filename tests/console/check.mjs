@@ -4,7 +4,7 @@
 // Owns: a copy of the sources in ${XDG_CACHE_HOME:-~/.cache}/onggi-console, with what npm installs. Nothing is written
 // to the tree.
 import { execFileSync } from 'node:child_process'
-import { cpSync, existsSync, mkdirSync, readFileSync, readdirSync, rmSync } from 'node:fs'
+import { appendFileSync, cpSync, existsSync, mkdirSync, readFileSync, readdirSync, rmSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { join } from 'node:path'
 import { brotliDecompressSync, gunzipSync } from 'node:zlib'
@@ -18,7 +18,9 @@ const room = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'ongg
 const [major, minor] = process.versions.node.split('.').map(Number)
 // The versions that Vite supports (package.json, `engines`).
 if (major < 20 || (major === 20 && minor < 19) || (major === 22 && minor < 12)) {
-  console.log(`NOT TESTED: the web page builds with Node 20.19 or newer, this is ${process.versions.node}`)
+  const line = `NOT TESTED: the web page builds with Node 20.19 or newer, this is ${process.versions.node}`
+  console.log(line)
+  if (process.env.ONGGI_NOT_TESTED) appendFileSync(process.env.ONGGI_NOT_TESTED, `${line}\n`)
   process.exit(0)
 }
 

@@ -85,7 +85,7 @@ fn alerts_fire_when_they_should_and_not_otherwise() {
         Command::new("promtool").args(["test", "rules"]).arg(&tests).output()
     };
     let Ok(output) = run(ALERTS) else {
-        println!("NOT TESTED: the alert rules (promtool is in Debian's package prometheus)");
+        onggi_not_tested::not_tested!("the alert rules (promtool is in Debian's package prometheus)");
         return;
     };
     let said = |output: &std::process::Output| {

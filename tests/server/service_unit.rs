@@ -37,7 +37,7 @@ fn check(unit: &str) {
     assert!(unit.contains(DOCUMENTED_BINARY));
     let unit = unit.replace(DOCUMENTED_BINARY, &binary);
     let Some(found) = complaints(&unit) else {
-        println!("NOT TESTED: the systemd unit (systemd-analyze is in Debian's package systemd)");
+        onggi_not_tested::not_tested!("the systemd unit (systemd-analyze is in Debian's package systemd)");
         return;
     };
     assert!(found.is_empty(), "{found:#?}");

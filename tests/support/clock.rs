@@ -18,7 +18,7 @@ impl Clock {
         let library =
             libraries.map(|entry| entry.path().join("faketime/libfaketimeMT.so.1")).find(|path| path.exists());
         if library.is_none() {
-            println!("NOT TESTED: wrong clocks (needs libfaketime, which `.ci/setup test` installs)");
+            onggi_not_tested::not_tested!("wrong clocks (needs libfaketime, which `.ci/setup test` installs)");
         }
         let clock = Self { library: library?, offset };
         clock.set(0);

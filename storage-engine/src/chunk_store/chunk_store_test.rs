@@ -235,7 +235,7 @@ async fn damage_is_found_in_bytes_that_were_read_from_the_cache_before() {
     }
     assert_eq!(store.read(chunk, 7..300_001).await.expect_err("beyond the end").kind, ErrorKind::Internal);
     if store.store.read_cached(chunk, 7..300_000).is_none() {
-        println!("NOT TESTED: the file system has no reads that do not wait");
+        onggi_not_tested::not_tested!("the file system has no reads that do not wait");
     }
     for extent in std::fs::read_dir(directory.path().join("extents")).expect("lists") {
         let file = std::fs::File::options().write(true).open(extent.expect("lists").path()).expect("opens");
@@ -284,7 +284,7 @@ async fn a_hard_disk_prefetches_the_chunks_of_a_run_and_no_others() {
     };
     forget();
     if written != [true; 4] || cached() != [false; 4] {
-        println!("NOT TESTED: the file system does not forget, or does not say what is cached");
+        onggi_not_tested::not_tested!("the file system does not forget, or does not say what is cached");
         return;
     }
     store.prefetch(blob(1), 1..3).await;

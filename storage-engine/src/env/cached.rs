@@ -59,7 +59,7 @@ mod tests {
         rustix::fs::fadvise(&file, 0, None, Advice::DontNeed).expect("forgets");
         let has_third_block = || is_cached(&file, 2 * BLOCK as u64, 1);
         if has_third_block().unwrap_or(true) {
-            println!("NOT TESTED: the file system does not forget, or does not say what is cached");
+            onggi_not_tested::not_tested!("the file system does not forget, or does not say what is cached");
             return;
         }
         let extent = RealDisk.open(&path, OpenMode::Read).expect("opens");
@@ -83,7 +83,7 @@ mod tests {
             read(&file, &mut buffers, start as u64).then(|| found == whole[start..end])
         };
         if !prepare(&file) || !is_cached(&file, 0, 1).unwrap_or(false) || cached(0, 1).is_none() {
-            println!("NOT TESTED: the file system does not say what is cached");
+            onggi_not_tested::not_tested!("the file system does not say what is cached");
             return;
         }
         for (start, end) in [(0, 4096), (4095, 4097), (5000, whole.len())] {

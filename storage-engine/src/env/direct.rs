@@ -266,7 +266,7 @@ mod tests {
         let path = directory.path().join("extent");
         std::fs::write(&path, []).expect("file");
         let Some(direct) = DirectFile::open(&path) else {
-            println!("NOT TESTED: the file system has no direct writes");
+            onggi_not_tested::not_tested!("the file system has no direct writes");
             return;
         };
         direct.resized(4 * LARGE as u64);
@@ -306,7 +306,7 @@ mod tests {
         let (path, whole) = (directory.path().join("extent"), pattern(2 * BUFFER_BYTES + 5000, 2));
         std::fs::write(&path, &whole).expect("file");
         if DirectFile::open(&path).is_none() {
-            println!("NOT TESTED: the file system has no direct reads");
+            onggi_not_tested::not_tested!("the file system has no direct reads");
             return;
         }
         let direct =

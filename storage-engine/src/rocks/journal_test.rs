@@ -19,7 +19,7 @@ const NO_SPACE: u64 = u64::MAX;
 fn directory() -> Option<TempDir> {
     let directory = TempDir::new().unwrap();
     if RealDisk.copies_on_write(directory.path()) {
-        println!("NOT TESTED: the file system does not overwrite in place");
+        onggi_not_tested::not_tested!("the file system does not overwrite in place");
         return None;
     }
     Some(directory)

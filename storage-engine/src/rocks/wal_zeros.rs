@@ -62,7 +62,7 @@ mod tests {
     fn the_log_of_a_hard_disk_grows_in_few_syncs() {
         let directory = tempfile::tempdir().expect("directory");
         if RealDisk.copies_on_write(directory.path()) {
-            println!("NOT TESTED: the file system does not overwrite in place");
+            onggi_not_tested::not_tested!("the file system does not overwrite in place");
             return;
         }
         let options = RocksOptions { rotates: true, ..RocksOptions::default() };

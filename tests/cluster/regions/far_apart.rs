@@ -40,7 +40,7 @@ async fn regions_that_are_far_apart() {
     let [home, away] = <[Region; 2]>::try_from(regions_of(vec![home, away]).await).ok().unwrap();
     let link = BadLink { delay: ONE_WAY, bytes_per_second: BYTES_PER_SECOND, ..BadLink::GOOD };
     if !block_in_place(|| home.worsen(link) && away.worsen(link)) {
-        println!("NOT TESTED: regions that are far apart (needs network namespaces and TUN devices)");
+        onggi_not_tested::not_tested!("regions that are far apart (needs network namespaces and TUN devices)");
         return;
     }
 

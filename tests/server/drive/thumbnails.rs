@@ -142,7 +142,7 @@ async fn a_kept_thumbnail_needs_the_rights_of_its_file() {
 fn lacks_landlock(answer: &Answer) -> bool {
     let lacks = answer.status == 409 && answer.text().contains("Landlock");
     if lacks {
-        println!("NOT TESTED: thumbnails of PDFs and videos need a kernel with Landlock");
+        onggi_not_tested::not_tested!("thumbnails of PDFs and videos need a kernel with Landlock");
     }
     lacks
 }

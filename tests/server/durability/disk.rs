@@ -29,7 +29,7 @@ impl Disk {
         match made.and_then(|()| disk.try_mount()) {
             Ok(()) => Some(disk),
             Err(error) => {
-                eprintln!("NOT TESTED: cannot mount a file system (needs root and loop devices): {error}");
+                onggi_not_tested::not_tested!("cannot mount a file system (needs root and loop devices): {error}");
                 None
             }
         }

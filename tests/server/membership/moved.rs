@@ -48,7 +48,7 @@ fn no_store_is_founded_where_a_disk_was_mounted() {
     };
     fs::create_dir(&point).unwrap();
     if !tool("mount", &["-t", "tmpfs", "-o", "size=2g", "tmpfs"]) {
-        return eprintln!("NOT TESTED: mounting needs root");
+        return onggi_not_tested::not_tested!("mounting needs root");
     }
     let started = Node::try_run(command(), &data_dir).map(Node::terminate);
     assert!(tool("umount", &[]) && started.is_ok());

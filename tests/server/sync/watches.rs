@@ -28,7 +28,7 @@ fn watches(sync: &Running) -> usize {
 
 async fn runs_out_of(what: &str, limit: usize, held: usize) {
     if !in_a_namespace(&set_limit(what, limit)).status().is_ok_and(|status| status.success()) {
-        return println!("NOT TESTED: a sync without inotify {what} (needs user namespaces)");
+        return onggi_not_tested::not_tested!("a sync without inotify {what} (needs user namespaces)");
     }
     let node = Node::start(&[]);
     let (ana, laptop) = (Client::of(&node, "ana").await, Machine::of(&node, "ana", "laptop"));
