@@ -358,7 +358,7 @@ fn tree() -> Vec<Source> {
     for folder in ["src", "storage-engine", "cluster", "bench", "tests", "docs"] {
         walk(&root().join(folder), &mut files);
     }
-    files.extend(["README.md", "CHANGELOG.md"].map(|name| root().join(name)));
+    files.extend(["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"].map(|name| root().join(name)));
     files.iter().filter_map(|path| read(path)).collect()
 }
 
