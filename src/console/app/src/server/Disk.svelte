@@ -48,7 +48,8 @@
       {#if drive?.kind && drive.kind !== 'unknown'}<span class="note">{t(`disk_${drive.kind}`)}</span>{/if}
       {#if drive}<code>{drive.data_dir}</code>{/if}
     </p>
-    {#if drive && !hasFailed}
+    <!-- The last answer of a machine that has gone down stays for some seconds, so its sizes are not shown. -->
+    {#if drive && node.up && !hasFailed}
       {@const used = drive.chunks.live_bytes + drive.chunks.dead_bytes}
       {@const free = drive.drive.free_bytes}
       <Meter role="meter" label={name} part={used} whole={used + free} bad={isFull} />
