@@ -6,6 +6,8 @@ CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)
 export CARGO_TARGET_DIR ?= $(CACHE)/onggi-target
 # cargo chooses its number of jobs, also under `make -j`.
 export CARGO_MAKEFLAGS :=
+# Tests that cannot run on this machine add a line to this file.
+export ONGGI_NOT_TESTED := $(abspath $(CARGO_TARGET_DIR))/not-tested.txt
 DATA_DIR ?= onggi-data
 
 ARCHITECTURES ?= x86_64 aarch64
@@ -13,8 +15,9 @@ ARCHITECTURES ?= x86_64 aarch64
 BINARY ?=
 
 SEEDS ?= 400
+ROUNDS ?= 50
 
-.PHONY: help run cluster quick build packages release test test-rust test-computing test-others test-beside test-outside test-clients test-console test-packages simulate lint doc bench
+.PHONY: help run cluster quick build packages release test test-rust test-computing test-others test-beside test-outside test-clients test-console test-packages simulate soak lint doc bench
 
 help:
 	@echo "make run     build quickly and start a node on this machine (DATA_DIR=$(DATA_DIR))"
@@ -25,7 +28,8 @@ help:
 	@echo "make test-packages  install and use them in a new Debian"
 	@echo "make test    every test: Rust, then real S3 clients against the real binary"
 	@echo "make simulate  clusters on one thread under faults, from SEEDS=$(SEEDS) seeds (docs/internals/testing.md)"
-	@echo "make lint    formatting and lints of Rust, Python and the web page"
+	@echo "make soak    the long sweeps: the simulation, and ROUNDS=$(ROUNDS) rounds of each test with random faults"
+	@echo "make lint    formatting and lints of Rust, Python and the web page; licences of dependencies"
 	@echo "make bench   measure a node on this machine"
 
 run: quick
@@ -67,7 +71,9 @@ COMPUTING := simulation::whatever simulation::the_same_seed clusters_of_all_size
 test:
 	@.ci/setup test
 	@python3 tests/clients/run.py --install-only & .ci/cargo build --workspace --tests --locked; built=$$?; wait; exit $$built
+	@: > $(ONGGI_NOT_TESTED)
 	@$(MAKE) -j3 test-computing test-others test-beside
+	@sort -u $(ONGGI_NOT_TESTED); echo "Could not run on this machine: $$(sort -u $(ONGGI_NOT_TESTED) | wc -l) tests."
 
 # These run while the other tests wait for timers, disks or the browser, and give way to them at once.
 test-computing:
@@ -98,7 +104,11 @@ test-clients:
 
 simulate:
 	@.ci/setup
-	ONGGI_TEST_SEEDS=$(SEEDS) .ci/cargo test -p onggi-cluster --locked --lib simulation::whatever -- --nocapture
+	ONGGI_TEST_SEEDS=$(SEEDS) .ci/cargo test --workspace --tests --locked --quiet -- simulation::whatever
+
+soak: simulate
+	@.ci/setup test
+	ONGGI_TEST_ROUNDS=$(ROUNDS) .ci/cargo test --workspace --tests --locked --no-fail-fast -- --skip simulation::whatever
 
 # The web page is committed as it was built: is it what its sources make? And then in a browser.
 test-console:
@@ -112,6 +122,7 @@ lint:
 	cargo fmt --all --check
 	.ci/cargo clippy --workspace --all-targets --locked -- -D warnings
 	.ci/lint-scripts
+	.ci/lint-licences
 
 doc:
 	@.ci/setup

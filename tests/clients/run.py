@@ -47,6 +47,7 @@ def main() -> int:
         ]
         status = subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, check=False).returncode
         passed, failed = count(results)
+        list_skipped(results)
     if status != 0 and failed == 0:
         # Pytest itself failed: a suite could not be imported, or no test was selected.
         failed = 1
@@ -57,7 +58,7 @@ def parse_arguments() -> tuple[argparse.Namespace, list[str]]:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--endpoint", help="test this running server instead of starting one")
     parser.add_argument("--ca", help="the certificate authority of that server")
-    parser.add_argument("--refresh", action="store_true", help="install every client anew, in its current version")
+    parser.add_argument("--refresh", action="store_true", help="install every client anew")
     parser.add_argument("--install-only", action="store_true", help="install the clients and stop")
     return parser.parse_known_args()
 
@@ -80,7 +81,7 @@ def client_environment(clients: Clients, arguments: argparse.Namespace) -> dict[
 
 
 def show_versions(clients: Clients) -> None:
-    """Prints the versions of the clients, which are whatever is current."""
+    """Prints the versions of the clients."""
     freeze = subprocess.run([str(clients.python), "-m", "pip", "freeze"], capture_output=True, text=True, check=False).stdout
     wanted = ("awscli==", "boto3==", "botocore==", "minio==", "s3cmd==")
     versions = [line for line in freeze.splitlines() if line.startswith(wanted)]
@@ -104,6 +105,18 @@ def count(results: Path) -> tuple[int, int]:
         for names in (["tests"], ["failures", "errors"], ["skipped"])
     )
     return max(tests - failed - skipped, 0), failed
+
+
+def list_skipped(results: Path) -> None:
+    """Adds the tests that could not run to the list that `make test` prints at its end."""
+    listed = os.environ.get("ONGGI_NOT_TESTED")
+    if not listed or not results.exists():
+        return
+    with open(listed, "a") as lines:
+        for case in xml.parse(results).getroot().iter("testcase"):
+            for skipped in case.findall("skipped[@type='pytest.skip']"):
+                reason = skipped.get("message", "").removeprefix("NOT TESTED: ")
+                print(f"NOT TESTED: {case.get('name')}: {reason}", file=lines)
 
 
 def report(passed: int, failed: int) -> int:
